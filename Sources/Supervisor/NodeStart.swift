@@ -67,14 +67,14 @@ enum NodeStart {
         } catch {
             throw StartError(error.description)
         }
-        let made = try orFail("counters") { () throws(SystemError) in
-            try Node(
-                NodeParts(
-                    loop: loop, log: log, ports: ports, invocation: invocation, own: try HeldProgram(running: ownPath),
-                    program: try HeldProgram(path: workerPath), room: room, services: ServiceManager(loop, surroundings.services),
-                    serviceSettings: surroundings.services, startedAs: surroundings.startedAs),
-                setup: setup)
+        let parts = try orFail("programs") { () throws(SystemError) in
+            NodeParts(
+                loop: loop, log: log, ports: ports, invocation: invocation, own: try HeldProgram(running: ownPath),
+                program: try HeldProgram(path: workerPath), room: room, services: ServiceManager(loop, surroundings.services),
+                serviceSettings: surroundings.services, startedAs: surroundings.startedAs)
         }
+        try parts.state.lock.acquire(config.stateFolder, loop)
+        let made = try orFail("counters") { () throws(SystemError) in try Node(parts, setup: setup) }
         let controlServer = try makeControlServer(loop, config, log: log) { [unowned made] in made.commands.answer($0, $1) }
         made.processes.confinement = confinement
         made.parts.unsavedMove = move
@@ -130,6 +130,7 @@ enum NodeStart {
             loop: loop, log: log, ports: ports, invocation: invocation, own: own, program: workers, room: room,
             services: ServiceManager(loop, surroundings.services), serviceSettings: surroundings.services,
             startedAs: surroundings.startedAs)
+        parts.state.lock.follow(state.setup.config.stateFolder)
         let made = try take(parts, state)
         made.processes.confinement = confinement
         let controlServer = try state.control.map { control throws(StartError) in

@@ -48,6 +48,7 @@ enum DomainState {
             throw ConfigError("server.state_dir: \(formerFolder) has this node's settings; stop the server, and move that folder")
         }
         return try stored.load(read: FileContents.read) { (config: ServerConfig) throws(ConfigError) in
+            if !formerFolder.isEmpty { try StateLock.checkMove(from: formerFolder, to: config.stateFolder) }
             try create(for: config, formerFolder: formerFolder, derivesKeys: !stored.hasClusterKey)
         }
     }

@@ -12,6 +12,7 @@ import PikoText
 final class StateFolder {
     let loop: Loop
     let log: Logger
+    let lock: StateLock
     /// The folder of the configuration in effect; empty: none.
     var path: () -> String = { "" }
     /// The node ends or another program takes over, so no write may run in the background.
@@ -32,6 +33,7 @@ final class StateFolder {
     init(_ loop: Loop, log: Logger) {
         self.loop = loop
         self.log = log
+        lock = StateLock(log)
     }
 
     func add(_ file: StateFile) { files.append(file) }
@@ -45,6 +47,7 @@ final class StateFolder {
 
     /// Finds files that have changed, and repeats the writes that failed. Call it every few seconds.
     func refresh() {
+        lock.follow(path())
         let deadline = SystemClock.now + Self.refreshTimeMax
         for file in files.shuffled() where SystemClock.now < deadline { file.refresh() }
         let present = lossFiles().prefix(Self.lossesListedMax)
