@@ -10,6 +10,7 @@ internal import PikoTunnels
 
 package enum AgentMain {
     package static func main() {
+        InitProcess.exitOnStopSignals()
         if let answer = Completion.answer(Array(ProgramEnvironment.arguments.dropFirst()), in: Commands.agentProgram) {
             return write(answer, to: 1)
         }

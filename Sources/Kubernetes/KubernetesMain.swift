@@ -9,6 +9,7 @@ internal import PikoReactor
 @main
 enum KubernetesMain {
     static func main() {
+        InitProcess.exitOnStopSignals()
         System.raiseDescriptorLimit()
         SignalSource.ignorePipeSignal()
         Confinement.hideMemory()

@@ -13,6 +13,7 @@ enum SupervisorMain {
     static func main() {
         Confinement.hideMemory()
         if let takeOver = TakeOver() { exit(run(takeOver)) }
+        InitProcess.exitOnStopSignals()
         do {
             let parser = CommandLineParser(Commands.supervisor, parents: Commands.parents)
             switch try parser.parse(Array(ProgramEnvironment.arguments.dropFirst()), home: HomeFolder(ProgramEnvironment.variables)) {
