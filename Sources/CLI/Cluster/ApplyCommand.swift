@@ -89,21 +89,9 @@ enum ApplyCommand {
         }
     }
 
-    private static func readFile(_ path: String) throws(ConfigError) -> ConfigFile {
-        let input: [UInt8]
-        do throws(SystemError) {
-            if path != "-" { return ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: ConfigFile.bytesMax)) }
-            input = try FileContents.readInput(bytesMax: ConfigFile.bytesMax)
-        } catch {
-            throw ConfigError("\(error)")
-        }
-        if input.isEmpty { throw ConfigError("\(FileContents.inputName): is empty; docker exec and kubectl exec pass it on only with -i") }
-        return ConfigFile(name: FileContents.inputName, bytes: input)
-    }
-
     private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> ApplyRequest {
         let environment = ProgramEnvironment.variables
-        let file = try readFile(invocation.arguments[0])
+        let file = try FileArgument.read(invocation.arguments[0], bytesMax: ConfigFile.bytesMax)
         var bare = invocation
         bare.flags.removeAll { ["server.control-socket", "dry-run", "yes"].contains($0.name) }
         let expanded = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file.normalised, environment: environment) : file

@@ -51,7 +51,7 @@ enum FleetCommands {
             in place of those that it was sent before. It goes back by itself unless each listener connects and reaches its service. \
             Devices that already have the file are skipped.
             """,
-        command: .fleetApply, arguments: [ArgumentSpec(name: "FILE", help: "A YAML file with the key listeners.")],
+        command: .fleetApply, arguments: [ArgumentSpec(name: "FILE", help: "A YAML file with the key listeners, or - for standard input.")],
         flags: flags(FleetToolConfig.selecting + FleetToolConfig.applying), needsOneOf: ["label", "device", "all"],
         examples: [ExampleSpec("piko fleet apply listeners.yaml --label site=berlin --steps 5%,100%", "Try it on a few devices first:")])
 

@@ -75,8 +75,12 @@ struct Rollout {
             throw CommandFailure("no devices are selected; use --label, --device or --all")
         }
         let text: String
+        do throws(ConfigError) {
+            text = String(decoding: SavedText.utf8(try FileArgument.read(file, bytesMax: ConfigFile.bytesMax).bytes), as: UTF8.self)
+        } catch {
+            throw CommandFailure(error.message)
+        }
         do {
-            text = String(decoding: SavedText.utf8(try FileContents.read(file, bytesMax: ConfigFile.bytesMax)), as: UTF8.self)
             _ = try PushedListeners(text: text, name: file)
         } catch {
             throw CommandFailure("\(error)")

@@ -19,7 +19,9 @@ enum TenantCommands {
         that FILE adopts it with its totals, claims and devices; then remove the file from every node.
         """,
         arguments: tenant + [
-            ArgumentSpec(name: "FILE", help: "A tenant file (docs/guides/customers.md) that names no other files.", isOptional: true)
+            ArgumentSpec(
+                name: "FILE", help: "A tenant file (docs/guides/customers.md) that names no other files, or - for standard input.",
+                isOptional: true)
         ],
         flags: [
             FlagSpec(name: "domain", placeholder: "DOMAIN", isList: true, help: "ENDPOINT.DOMAIN leads to the tenant's endpoint."),
@@ -147,14 +149,22 @@ enum TenantCommands {
     }
 
     private static func read(_ path: String) throws(CommandFailure) -> JSONValue {
+        let file: ConfigFile
+        do throws(ConfigError) {
+            file = try FileArgument.read(path, bytesMax: TenantFile.bytesMax)
+        } catch {
+            throw CommandFailure("piko: \(error.message)")
+        }
         let root: YAMLNode
         do {
-            let bytes = ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: TenantFile.bytesMax)).normalised.bytes
+            let bytes = file.normalised.bytes
             root = try YAML.read(bytes.span)
         } catch {
-            throw CommandFailure(error is YAMLError ? "piko: \(path):\(error)" : "piko: \(error)")
+            throw CommandFailure("piko: \(file.name):\(error)")
         }
-        guard case .map = root.content else { throw CommandFailure("piko: \(path): has no keys; write {} for a tenant without settings") }
+        guard case .map = root.content else {
+            throw CommandFailure("piko: \(file.name): has no keys; write {} for a tenant without settings")
+        }
         return json(root)
     }
 
