@@ -88,11 +88,16 @@ final class AutomaticCertificates {
         let candidates = [name, Wildcard.oneLabel(covering: name)].compactMap { key in entries[key].map { (key: key, entry: $0) } }
         if let valid = candidates.first(where: { $0.entry.notAfter > now }) { return .certificate(valid.key) }
         if mayWait, candidates.contains(where: { $0.entry.orderingUntil > now }) { return .ordering }
-        // A CDN may redirect the CA to HTTPS, and take any certificate from its origin. The challenge needs that handshake.
-        if name != mainName, hasHTTPChallenge(for: name), case .certificate(let main) = choice(for: mainName, mayWait: false) {
-            return .certificate(main)
-        }
+        if let main = challengeFallback(for: name) { return .certificate(main) }
         return candidates.first { $0.entry.pem != nil }.map { .certificate($0.key) } ?? .nothing
+    }
+
+    /// The domain's certificate, while the name has an open HTTP challenge. A CDN may redirect the CA to HTTPS, and take any
+    /// certificate from its origin. The challenge needs that handshake.
+    func challengeFallback(for name: String) -> String? {
+        guard name != mainName, hasHTTPChallenge(for: name) else { return nil }
+        guard case .certificate(let main) = choice(for: mainName, mayWait: false) else { return nil }
+        return main
     }
 
     /// The context for a name from `choice`. `make` creates it on first use.
