@@ -64,7 +64,9 @@ final class ListenerWatch {
     var serviceProblem: String? {
         guard let anyService, anyService.isUnreachable else { return nil }
         let reason: String = anyService.unreachableReason
-        if let advice = TLSAdvice.forService(reason) { return "Cannot reach \(target): \(reason); \(advice)" }
+        if let advice = TLSAdvice.forService(reason) ?? ContainerAdvice.hint(for: target) {
+            return "Cannot reach \(target): \(reason); \(advice)"
+        }
         let isDown: Bool = reason.isEmpty || reason.hasSuffix("refused")
         return "Cannot reach \(target)" + (isDown ? ". Start the service, or check its address." : ": \(reason)")
     }

@@ -174,7 +174,8 @@ struct ServerDiagnosis {
         }
         let who = "\(text) is in use by process \(holder.process) (\(holder.name))"
         if holder.isServer { return .init(name, .note, "\(who), a Piko server; a second server needs another port") }
-        return .init(name, .fail, who, hint: "stop that process, or choose another address")
+        let other = [80, 443].contains(address.port) ? "run Piko behind it (docs/gateways.md#one-machine)" : "choose another address"
+        return .init(name, .fail, who, hint: "stop that process, or \(other)")
     }
 
     /// EADDRINUSE.

@@ -18,12 +18,21 @@ enum DomainReadiness {
     static func records(of domain: String) -> [Diagnosis.Check] {
         // These names need no records (RFC 6761 section 6.3).
         if domain.isEmpty || ".\(domain)".hasSuffix(".localhost") { return [] }
-        return [(domain, domain), ("*.\(domain)", "\(ServerDomain.clientLabel).\(domain)")].map { record, host in
-            if let address = try? Questioner(within: .seconds(3)).resolve(host, 443).first {
-                return .init("DNS", .ok, "\(record) leads to \(address.host)")
-            }
+        // A container may have the domain and the clients' host as network aliases.
+        let label = Container.isInside ? "dns-check" : ServerDomain.clientLabel
+        return [check(record: domain, host: domain), check(record: "*.\(domain)", host: "\(label).\(domain)")]
+    }
+
+    private static func check(record: String, host: String) -> Diagnosis.Check {
+        guard let address = try? Questioner(within: .seconds(3)).resolve(host, 443).first else {
             return .init("DNS", .warn, "\(record) has no address", hint: "add an A or AAAA record with this machine's public address")
         }
+        if Container.isInside, SocketAddress.ofMachine.contains(where: { $0.host == address.host }) {
+            return .init(
+                "DNS", .note, "\(record) leads to this container (\(address.host)), so a network alias may hide its DNS record",
+                hint: "check the record outside the container: getent hosts \(host)")
+        }
+        return .init("DNS", .ok, "\(record) leads to \(address.host)")
     }
 
     /// One check for each other machine that DNS names and that does not answer.

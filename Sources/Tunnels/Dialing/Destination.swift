@@ -25,7 +25,8 @@ package enum Destination: Equatable, CustomStringConvertible {
 
     /// What to do when nobody could be reached; nil: the message says enough, or the table for all messages does (`Hints`).
     package func hint(for error: DialError) -> String? {
-        guard case .unix = self, case .failed(let error) = error else { return nil }
+        guard case .unix = self else { return ContainerAdvice.hint(for: description) }
+        guard case .failed(let error) = error else { return nil }
         return switch error.code {
         case ENOENT: "check the path and that the service is running; systemd's PrivateTmp= hides a socket in /tmp"
         case EACCES: "the agent's user needs write permission on the socket and access to its folder: add it to the service's group"
