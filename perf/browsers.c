@@ -1,14 +1,16 @@
-// The load of `perf/run production` and `deployed`: TLS connections, a browser's headers, and a random endpoint for each request.
+// The load of `perf/run production` and `deployed`: TLS connections and a browser's headers.
 //
 //     browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
 //
 // KIND is http1 or http2, with kept connections, one request at a time on each, and responses of 4 KiB. These are variants:
 //   pages     runs 8 streams on each HTTP/2 connection, all to the endpoint of its SNI
+//   slow      the same, but the service takes 0 to 10 ms for each response
 //   connect   makes a new connection with a full handshake for each request
 //   large     gets 1 MiB
 //   mixed     gets 1 MiB for one request in 50. Only the small responses count in the latencies.
 // With a RATE above 0, the connections take turns to send that many requests per second. Each keeps to the endpoint of its SNI.
-// The hosts are e0.example, e1.example and so on. PREFIX and DOMAIN replace "e" and "example". Every body is checked.
+// Otherwise each request chooses one at random. The hosts are e0.example, e1.example and so on. Every body is checked.
+// PREFIX and DOMAIN replace "e" and "example". With them, all connections keep to their SNI, and send a cookie of 330 bytes.
 //
 // It warms up, prints "begin", and waits for an empty line. After the measurement it prints "end" and one JSON object.
 // No request is under way at either word. Another line starts the next round on the same connections.
@@ -24,20 +26,20 @@
 #include <time.h>
 #include <unistd.h>
 
-#define PATH "/bytes/4096"
 enum { BODY_BYTES = 4096, INPUT_BYTES = 32768, HEADER_COUNT = 9, LATENCIES_MAX = 1 << 22, FRAME_HEAD = 9 };
 enum { LARGE_BYTES = 1 << 20, LARGE_EVERY = 50, PAGE_STREAMS = 8, OUTPUT_BYTES = 4096 };
+enum { COOKIE_HEADER = 5, LONG_COOKIE_BYTES = 330 };
 enum { DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW_UPDATE = 8 };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
 static const double WARMUP_SECONDS_MAX = 0.3, WARMUP_SHARE = 0.3;
 
-static const char *const headers[HEADER_COUNT][2] = {
+static const char *headers[HEADER_COUNT][2] = {
     {"user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
     {"accept", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"},
     {"accept-language", "en-US,en;q=0.5"},
     {"accept-encoding", "gzip, deflate, br, zstd"},
     {"referer", "https://app.example/dashboard/overview"},
-    {"cookie", "session=7f3c9a1e5b2d48c6a0e4f8b1d3c5a7e9; theme=dark; consent=1"},
+    [COOKIE_HEADER] = {"cookie", "session=7f3c9a1e5b2d48c6a0e4f8b1d3c5a7e9; theme=dark; consent=1"},
     {"sec-fetch-dest", "document"},
     {"sec-fetch-mode", "navigate"},
     {"sec-fetch-site", "same-origin"},
@@ -61,7 +63,7 @@ struct client {
 
 static bool is_http2, reconnects, is_large, is_mixed, keeps_endpoint;
 static SSL_CTX *context;
-static const char *prefix = "e", *domain = "example";
+static const char *prefix = "e", *domain = "example", *http2_path = "/bytes/4096";
 static int port, poller, endpoints, connections, streams, rate, under_way;
 static struct client *clients;
 static char header_lines[1024];
@@ -100,17 +102,21 @@ static void queue_frame(struct client *client, uint8_t type, uint8_t flags, uint
     queue_bytes(client, payload, count);
 }
 
-// Writes an HPACK string of fewer than 127 bytes.
+// Writes an HPACK string (RFC 7541 section 5.2).
 static uint8_t *put_text(uint8_t *at, const char *text) {
-    *at = (uint8_t)strlen(text);
-    memcpy(at + 1, text, *at);
-    return at + 1 + *at;
+    size_t length = strlen(text), rest = length;
+    if (length >= 127) {
+        *at++ = 127;
+        for (rest -= 127; rest >= 128; rest >>= 7) *at++ = (uint8_t)(rest | 128);
+    }
+    *at++ = (uint8_t)rest;
+    return mempcpy(at, text, length);
 }
 
 // Like a browser, the first request puts its headers into the HPACK table and later requests refer to them.
 static void queue_http2(struct client *client, uint32_t stream) {
     uint8_t block[1024] = {0x82, 0x87, 0x04};
-    uint8_t *at = put_text(block + 3, PATH);
+    uint8_t *at = put_text(block + 3, http2_path);
     *at++ = 0x01;
     at = put_text(at, client->host);
     for (int index = 0; index < HEADER_COUNT; index += 1) {
@@ -312,13 +318,23 @@ static void measure(double planned) {
            latencies[kept / 2], latencies[kept * 99 / 100]);
 }
 
+static const char *long_cookie(void) {
+    static char cookie[LONG_COOKIE_BYTES + 1] = "theme=dark; consent=1; session=";
+    for (size_t index = strlen(cookie); index < LONG_COOKIE_BYTES; index += 1) cookie[index] = (char)('a' + random() % 26);
+    return cookie;
+}
+
 int main(int count, char **words) {
     require(count == 7 || count == 9, "usage: browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]");
-    if (count == 9) {
+    bool has_domain = count == 9;
+    if (has_domain) {
         prefix = words[7];
         domain = words[8];
+        headers[COOKIE_HEADER][1] = long_cookie();
     }
-    bool loads_pages = strcmp(words[2], "pages") == 0;
+    bool is_slow = strcmp(words[2], "slow") == 0;
+    if (is_slow) http2_path = "/slow/bytes/4096";
+    bool loads_pages = is_slow || strcmp(words[2], "pages") == 0;
     streams = loads_pages ? PAGE_STREAMS : 1;
     is_http2 = loads_pages || strcmp(words[2], "http2") == 0;
     is_large = strcmp(words[2], "large") == 0;
@@ -328,7 +344,7 @@ int main(int count, char **words) {
     endpoints = atoi(words[4]);
     connections = atoi(words[3]);
     rate = atoi(words[6]);
-    keeps_endpoint = rate > 0 || reconnects || loads_pages;
+    keeps_endpoint = has_domain || rate > 0 || reconnects || loads_pages;
     poller = epoll_create1(0);
     clients = calloc((size_t)connections, sizeof *clients);
     require(endpoints > 0 && clients != NULL && pattern_make() == 0, "cannot start");

@@ -5,6 +5,7 @@
 //
 // GET /small           a response of 13 bytes, kept alive
 // GET /bytes/N         N bytes of the pattern (pattern.h), 16 MiB at most
+// GET /slow/PATH       answers as for /PATH, after a random 0 to 10 ms
 // GET /echo, /sink, /source with "Upgrade:" answers 101; then the connection is bytes: sent back; counted and checked, and at
 //                      their end answered with "COUNT MISPLACED\n"; or the pattern for as long as somebody takes it.
 //
@@ -15,6 +16,7 @@
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <strings.h>
@@ -23,9 +25,11 @@
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <signal.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { HEAD_BYTES_MAX = 8192, EVENTS_MAX = 256, BODY_BYTES_MAX = 16 << 20, RECEIVE_BYTES = 512 << 10, ECHO_BYTES_MAX = 64 << 10 };
+enum { DELAY_NS_MAX = 10000000 };
 
 enum mode { MODE_HTTP, MODE_ECHO, MODE_SINK, MODE_SOURCE };
 
@@ -41,10 +45,20 @@ struct connection {
     uint64_t body_count, body_sent;
     uint64_t received, misplaced;
     char *input;
+    int64_t due_ns;         // when a delayed response is sent; 0: there is none
+    struct connection *next_delayed;
 };
 
 static int poll_descriptor;
 static uint8_t *receive_buffer;
+// Sorted by due time. These connections are not watched.
+static struct connection *delayed;
+
+static int64_t now_ns(void) {
+    struct timespec time;
+    clock_gettime(CLOCK_MONOTONIC, &time);
+    return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
+}
 
 static void connection_end(struct connection *connection) {
     close(connection->descriptor);
@@ -87,6 +101,10 @@ static int flush_output(struct connection *connection) {
 static bool answer_request(struct connection *connection, char *head) {
     if (strncmp(head, "GET /", 5) != 0) return false;
     const char *path = head + 4;
+    if (strncmp(path, "/slow/", 6) == 0) {
+        path += 5;
+        connection->due_ns = now_ns() + random() % DELAY_NS_MAX;
+    }
     connection->close_after = strcasestr(head, "\r\nConnection: close") != NULL;
     enum mode mode = strncmp(path, "/echo", 5) == 0   ? MODE_ECHO
                    : strncmp(path, "/sink", 5) == 0   ? MODE_SINK
@@ -149,6 +167,7 @@ static int process_input(struct connection *connection) {
         uint32_t used = (uint32_t)(end + 4 - connection->input);
         connection->input_count -= used;
         memmove(connection->input, connection->input + used, connection->input_count);
+        if (connection->due_ns != 0) return 1;
         int flushed = flush_output(connection);
         if (flushed < 1) return flushed;
         if (connection->close_after) return -1;
@@ -190,6 +209,24 @@ static int write_more(struct connection *connection) {
     return process_input(connection);
 }
 
+static void delay(struct connection *connection) {
+    watch(connection, EPOLL_CTL_DEL, false);
+    struct connection **place = &delayed;
+    while (*place != NULL && (*place)->due_ns < connection->due_ns) place = &(*place)->next_delayed;
+    connection->next_delayed = *place;
+    *place = connection;
+}
+
+// Waits for an event or the next due time, more exactly than epoll_wait can. A due response goes out with the next event.
+static void release_delayed(void) {
+    struct timespec rest = {.tv_nsec = delayed->due_ns - now_ns()};
+    if (rest.tv_nsec > 0) ppoll(&(struct pollfd){.fd = poll_descriptor, .events = POLLIN}, 1, &rest, NULL);
+    for (; delayed != NULL && delayed->due_ns <= now_ns(); delayed = delayed->next_delayed) {
+        delayed->due_ns = 0;
+        watch(delayed, EPOLL_CTL_ADD, true);
+    }
+}
+
 static void accept_all(int listener) {
     int descriptor, on = 1;
     while ((descriptor = accept4(listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
@@ -222,7 +259,8 @@ int main(void) {
     fflush(stdout);
     struct epoll_event events[EVENTS_MAX];
     for (;;) {
-        int count = epoll_wait(poll_descriptor, events, EVENTS_MAX, -1);
+        if (delayed != NULL) release_delayed();
+        int count = epoll_wait(poll_descriptor, events, EVENTS_MAX, delayed != NULL ? 0 : -1);
         for (int index = 0; index < count; index += 1) {
             struct connection *connection = events[index].data.ptr;
             if (connection == NULL) {
@@ -231,6 +269,7 @@ int main(void) {
             }
             int result = connection->waits_writable ? write_more(connection) : read_more(connection);
             if (result < 0) connection_end(connection);
+            else if (connection->due_ns != 0) delay(connection);
             else if ((result == 0) != connection->waits_writable) watch(connection, EPOLL_CTL_MOD, result == 0);
         }
     }

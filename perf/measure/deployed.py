@@ -14,7 +14,7 @@ from .systems import Bench, System
 
 # A worker of nginx may still hold this many lines in its buffer.
 BUFFERED_LINES = 400
-FIXED_RATE = 4_000
+FIXED_RATES = (4_000, 500)
 # The user of each agent whose TLS is passed through.
 PASSING = {"piko-zero-copy": "ada", "without-zero-copy": "bob"}
 
@@ -29,7 +29,7 @@ class Deployed(Deployment):
         self.title += f", {options.short_rounds} rounds of {options.short_seconds} s"
         self.requests: Counter[System] = Counter()
         self.lines: Counter[System] = Counter()
-        self.rates: dict[str, list[float]] = {}
+        self.rates: dict[tuple[str, int], list[float]] = {}
 
     def small(self, bench: Bench, system: System) -> Figures:
         figures = self.browse(bench, system)
@@ -40,9 +40,9 @@ class Deployed(Deployment):
             raise Failure(f"{system.name} logged {self.lines[system]} lines for {self.requests[system]} requests")
         return figures
 
-    def at_fixed_rate(self, bench: Bench, system: System) -> Figures:
-        figures = self.browse(bench, system, rate=FIXED_RATE)
-        self.rates.setdefault(system.name, []).append(figures["rate"])
+    def at_fixed_rate(self, rate: int, bench: Bench, system: System) -> Figures:
+        figures = self.browse(bench, system, rate=rate)
+        self.rates.setdefault((system.name, rate), []).append(figures["rate"])
         return figures
 
     def run(self, bench: Bench, rounds: int, report: Report) -> None:
@@ -52,14 +52,16 @@ class Deployed(Deployment):
             "4 KiB": self.small,
             "HTTP/2 visitors": partial(self.browse, kind="http2"),
             "page loads": partial(self.browse, kind="pages", connections=8),
-            f"{FIXED_RATE:,} requests a second": self.at_fixed_rate,
+            "page loads, service takes 0 to 10 ms": partial(self.browse, kind="slow", connections=8),
+            **{f"{rate:,} requests a second": partial(self.at_fixed_rate, rate) for rate in FIXED_RATES},
             "a new TLS connection": partial(self.browse, kind="connect", connections=16),
             "1 MiB": large,
         }
         self.compare(bench, self.options.short_rounds, report, variants)
         self.compare(bench, self.options.short_rounds, report, {"4 KiB": self.small, "1 MiB": large}, crosses=True)
-        if slow := [name for name, rates in self.rates.items() if statistics.median(rates) < 0.95 * FIXED_RATE]:
-            report.say(f"WARNING: {', '.join(slow)} missed the fixed rate, so that row is void. Repeat it on a quieter or faster machine.\n")
+        for (name, rate), reached in self.rates.items():
+            if statistics.median(reached) < 0.95 * rate:
+                report.say(f"WARNING: {name} missed {rate:,} a second, so that row is void. Repeat it on a quieter or faster machine.\n")
 
 
 class ZeroCopy(Deployment):
