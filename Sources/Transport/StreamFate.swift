@@ -16,6 +16,8 @@ public enum StreamFate: Equatable, Sendable {
         case connectionLost
         /// The agent has nothing left of the session, and the stream uses a data connection of that session.
         case sessionLost(dataUnansweredFor: Duration)
+        /// The agent's machine prefers another address. For this long, only the new session has got answers.
+        case addressReplaced(unansweredFor: Duration)
         /// The stream crosses a node that gossip can't reach. `hasBegun`: the visitor has got a response.
         case nodeUnreachable(hasBegun: Bool)
         /// The cluster has given that node up.
@@ -38,6 +40,8 @@ public enum StreamFate: Equatable, Sendable {
         case .sessionLost(let unanswered):
             // A connection that the agent has closed in good order may still be delivering its last bytes.
             self = unanswered >= Self.probeTime ? .cut : .wait
+        case .addressReplaced(let unanswered):
+            self = unanswered >= Self.silenceMax ? .cut : .wait
         case .nodeUnreachable(let hasBegun):
             // Bytes may still flow when gossip alone is cut off.
             self = hasBegun ? .wait : .cut

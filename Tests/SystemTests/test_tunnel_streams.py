@@ -255,6 +255,30 @@ def test_the_end_of_an_old_address_cuts(network, start, before, overlap):
     site.wait_served([stream.way for stream in hit])
 
 
+@pytest.mark.soak
+def test_a_failover_to_another_uplink_cuts(network, start):
+    """The machine keeps its old address, but nothing from there gets through."""
+    network.prefer_address(OLD_ADDRESS)
+    site, traffic = start(hosts=LINK_HOSTS)
+    hit, _ = traffic.split(lambda way: way.agent.is_swift)
+    began = time.monotonic()
+    with network.dropping("-m", "conntrack", "--ctorigsrc", OLD_ADDRESS):
+        network.prefer_address(NEW_ADDRESS)
+        traffic.assert_cut(hit, began, latest=60)
+
+
+@pytest.mark.soak
+def test_streams_from_an_old_address_outlast_a_silent_link(network, start):
+    network.prefer_address(OLD_ADDRESS)
+    site, traffic = start(hosts=LINK_HOSTS)
+    waiting, _ = traffic.split(lambda way: way.agent.is_swift)
+    with agents_move(site, swift_agents):
+        network.prefer_address(NEW_ADDRESS)
+    with network.silent_link():
+        traffic.assert_open(waiting, seconds=55)
+    traffic.assert_go_on(waiting, within=70 + DEADLINE)
+
+
 # ---- Silence ----
 
 

@@ -31,7 +31,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     /// The server's numbers for the connection's session and for the node that it leads to.
     let session: UInt64?
     let node: UInt64?
-    private let way: NetworkWay?
+    let way: NetworkWay?
     private var seemedStranded = false
     private var isProbed = false
 

@@ -32,6 +32,8 @@ final class LeftoverWatch {
     /// The `lost` calls that the server has yet to answer.
     private var losses: [[UInt8]] = []
     private var quickReviews = 0
+    /// The sessions and data connections that a failover may have killed.
+    private var suspects: [ObjectIdentifier: FailoverWatch] = [:]
     /// A stopping listener ends with its last connection, which a review may cut.
     private lazy var timer = CallbackTimer(loop) { [unowned self] in withExtendedLifetime(listener) { review() } }
 
@@ -80,7 +82,7 @@ final class LeftoverWatch {
         let hasAsked = ask(about: doubtedNodes.map { String($0) })
         if ended.isEmpty, losses.isEmpty, !hasAsked, listener.retired.isEmpty { return }
         quickReviews = max(0, quickReviews - 1)
-        timer.schedule(after: quickReviews > 0 ? Self.quickInterval : interval)
+        timer.schedule(after: quickReviews > 0 || !suspects.isEmpty ? Self.quickInterval : interval)
     }
 
     /// Makes a call for a listener that this one has replaced. A question is repeated by its sender, but a loss is told only once.
@@ -96,17 +98,37 @@ final class LeftoverWatch {
 
     // MARK: Lost sessions
 
-    /// Cuts the retired sessions and the data connections whose address the machine has lost.
+    /// Cuts the retired sessions and the data connections whose address the machine has lost, or whose uplink has failed.
     private func cutStranded() {
-        for session in listener.retired where session.hasLostAddress { session.close() }
+        let earlier = exchange(&suspects, with: [:])
+        for session in listener.retired {
+            if session.hasLostAddress || hasLostUplink(session, session.way, session.activity, earlier) { session.close() }
+        }
         for connection in listener.pool?.allConnections ?? [] {
             connection.endProbing()
+            if connection.session == listener.current?.name?.session { continue }
+            let isDead = hasLostUplink(connection, connection.way, connection.activity, earlier)
             guard let index = ended.firstIndex(where: { $0.name.session == connection.session }) else { continue }
-            guard connection.checkStranded() else { continue }
+            guard connection.checkStranded() || isDead else { continue }
             ended[index].isBroken = true
             ended[index].hasMoved = true
             connection.abort()
         }
+        if !suspects.isEmpty { listener.current?.ask() }
+    }
+
+    /// Keeps the connection among the suspects while it gets no answer and the current session does.
+    private func hasLostUplink(
+        _ connection: AnyObject, _ way: NetworkWay?, _ activity: TCPActivity?, _ earlier: [ObjectIdentifier: FailoverWatch]
+    ) -> Bool {
+        guard listener.current?.isSilent == false else { return false }
+        guard let activity, activity.unansweredTime > .zero else { return false }
+        guard let way, way.isOutdated(SocketAddress.source(towards:)) else { return false }
+        let key = ObjectIdentifier(connection)
+        var watch = earlier[key] ?? FailoverWatch(now: loop.now, timeouts: activity.timeouts)
+        let fate = watch.check(now: loop.now, unanswered: activity.unansweredTime, timeouts: activity.timeouts)
+        suspects[key] = watch
+        return fate == .cut
     }
 
     /// Turns the broken sessions of which nothing is left into calls.
