@@ -22,12 +22,12 @@ from support.ports import listening_port
 from support.udp import own_network  # noqa: F401
 
 LIMIT = 64 << 20
-# The agent reads this limit. The tests measure it, because not every machine lets them create a cgroup. script/check arm has one.
-LIMITED = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {LIMIT} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
 
 
-def small_agent(stack, node, service, backend):
-    agent = Program([*LIMITED, BIN / "piko-agent", "agent", "http", "web", service, *connect_flags(node.upstream), "--io-backend", backend])
+def small_agent(stack, node, service, backend, limit=LIMIT):
+    # The agent reads this limit. The tests measure it, because not every machine lets them create a cgroup. script/check arm has one.
+    limited = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {limit} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
+    agent = Program([*limited, BIN / "piko-agent", "agent", "http", "web", service, *connect_flags(node.upstream), "--io-backend", backend])
     stack.callback(agent.kill)
     agent.wait_log("^connected$")
     return agent
@@ -106,6 +106,25 @@ def test_stalled_downloads_from_an_http2_service_fit_too(new_node, backend, tmp_
         answer = request(node.proxy, target="/small", host="web.example.com", timeout=60 * SLOW)
         assert answer.body == (tmp_path / "small").read_bytes()
         assert charged_bytes(agent.pid) - before < LIMIT / 4 or is_sanitized()
+        assert not agent.logged("memory is short")
+
+
+@abilities.NAMESPACES.needed
+def test_a_larger_agent_bounds_its_buffers_too(new_node, backend):
+    """Each download is fast at first, which makes the kernel enlarge its buffers."""
+    node = new_node(workers=1)
+    limit, count = 512 << 20, 170
+    with Threads("127.0.0.1", Endless) as web, contextlib.ExitStack() as stack:
+        Endless.expect(web, count)
+        agent = small_agent(stack, node, web.server_address[1], backend, limit)
+        for _ in range(count):
+            client = stack.enter_context(Connection(node.proxy, 60 * SLOW, receive_buffer=262_144))
+            client.send("GET /endless HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
+            with client.socket.makefile("rb") as body:
+                assert len(body.read(3 << 20)) == 3 << 20
+        held = charged_bytes(agent.pid)
+        print(f"{count} stalled downloads took {held >> 20} MiB")
+        assert held < limit * 0.7 or is_sanitized()
         assert not agent.logged("memory is short")
 
 

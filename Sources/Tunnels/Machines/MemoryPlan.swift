@@ -8,6 +8,8 @@ package struct MemoryPlan {
     /// No agent runs in less, so a lower limit is not enforced.
     private static let bytesMin = 8 * mebibyte
     private static let unreadBytesMin = 8_192
+    /// From this share on, the kernel sizes the buffer.
+    private static let ampleShare = 2 * mebibyte
 
     /// All that the process may use.
     package let bytes: Int
@@ -19,15 +21,20 @@ package struct MemoryPlan {
     package var isSmall: Bool { bytes < 512 * Self.mebibyte }
     var stalledBytesMax: Int { bytes / 4 }
     var windowGrowthBytes: Int { min(bytes / 16, 16 * Self.mebibyte) }
-    /// A stalled one holds about a mebibyte. Further streams use the session.
-    var dataConnectionsMax: Int { isSmall ? bytes / (8 * Self.mebibyte) : .max }
+    /// A stalled download holds about one mebibyte, and an upload four. Further streams use the session.
+    var dataConnectionsMax: Int { bytes / (8 * Self.mebibyte) }
     /// Of UDP flows, and of one session's streams.
     package var socketsMax: Int { bytes / 16_384 }
+    /// Idle connections to one service after a burst. One with TLS holds about 50 KiB.
+    package var idleConnectionsMax: Int { bytes / 262_144 }
 
     /// The receive buffer of a new connection to a service. Nil: the kernel lets it grow. A service can fill all of them before the agent
     /// reads one, so they shrink with their number.
     func unreadBytesMax(besideSockets count: Int) -> UInt32? {
-        guard isSmall else { return nil }
+        guard isSmall else {
+            let share = bytes / 16 / max(count, 1)
+            return share < Self.ampleShare ? UInt32(max(share, StallBudget.socketBytes)) : nil
+        }
         let share = bytes / 32 / max(count, 1)
         return UInt32(min(max(share, Self.unreadBytesMin), StallBudget.socketBytes))
     }
