@@ -24,6 +24,8 @@ struct HTTPServiceSettings {
     var idleTimeout: Duration = .seconds(90)
     /// Connections that wait; beyond, they are closed after their exchange.
     var idleMax = 100
+    /// Whether those beyond `idleMax` stay for a few seconds, as far as memory allows.
+    var keepsSurplus = false
     /// The path of the service's URL, put in front of every request's.
     var pathPrefix = ""
     /// The `Host` that the service gets; empty: as it came.
@@ -108,6 +110,10 @@ final class HTTPService: TunnelService, ChecksVisitors {
         context = HTTPContext(loop, settings: http)
         let idleTimeout = settings.idleTimeout == .zero ? Duration.seconds(365 * 86_400) : settings.idleTimeout
         pool = UpstreamPool(loop, idleMax: settings.idleMax, idleTimeout: idleTimeout)
+        if settings.keepsSurplus {
+            pool.lastingMax = settings.idleMax
+            pool.idleMax = max(settings.idleMax, dialer.memory.idleConnectionsMax)
+        }
         super.init()
         watchMoves(loop)
     }
@@ -168,7 +174,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
                     $0.field("endpoint-id", endpoint)
                     $0.field("addr", target)
                     $0.field("err", error.description)
-                    let advice = TLSAdvice.forService(error.description)
+                    let advice = TLSAdvice.forService(error.description) ?? ContainerAdvice.hint(for: target)
                     $0.field("hint", advice ?? "start the service, or check its port; until then, clients get 502")
                 }
             }
@@ -231,7 +237,8 @@ private final class ServiceUpstream: HTTPUpstream {
 
     /// Whether it was made in a burst, and a new connection would get a far larger receive buffer.
     private var hasShrunkBuffer: Bool {
-        guard let unreadBytesMax, let current = dialer.unreadBytesMax else { return false }
+        guard let unreadBytesMax else { return false }
+        let current = dialer.unreadBytesMax ?? .max
         return current >= 4 * unreadBytesMax
     }
 
@@ -410,7 +417,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             $0.field("endpoint-id", service.endpoint)
             $0.field("addr", service.target)
             $0.field("err", error.description)
-            if let advice = TLSAdvice.forService(error.description) { $0.field("hint", advice) }
+            let advice = TLSAdvice.forService(error.description) ?? ContainerAdvice.hint(for: service.target)
+            if let advice { $0.field("hint", advice) }
         }
         if let other = withHeadBytes({ listener.routes?.replacement(for: service, head, $0, started: summary.started) }) {
             service = other
@@ -453,7 +461,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             status: status, isGet: head.method == .get, isSameOrigin: withHeadBytes { OriginRewrite.isSameOrigin(head, $0) })
         else { return }
         let takesFlags = SSHInvitee(ProgramEnvironment.variables) == nil
-        let remedy = takesFlags ? "add --host-header rewrite" : "add the public name to its allowed hosts"
+        let rewrite = "add --host-header rewrite, with a guard such as --basic-auth: the service may then trust every visitor as local"
+        let remedy = takesFlags ? rewrite : "add the public name to its allowed hosts"
         listener.logger.warn(.main, "the service may be refusing its public host name") {
             $0.field("endpoint-id", listener.endpoint)
             $0.field("hint", "it answered \(status); if it is a development server, \(remedy)")

@@ -290,6 +290,7 @@ final class ListenerSet {
     /// Takes nothing new and ends when what runs is done; `finished` is called then.
     func stop(isReplaced: Bool = false) {
         succession.isShuttingDown = !isReplaced
+        if !isReplaced { waitNotice.schedule(after: .seconds(2)) }
         if isStopping { return }
         isStopping = true
         for entry in entries { _ = addLeaving(entry, isHeld: false) }
@@ -301,6 +302,16 @@ final class ListenerSet {
             one.entry.stop()
         }
         tellIfFinished()
+    }
+
+    /// Says what a slow shutdown waits for.
+    private lazy var waitNotice = CallbackTimer(context.loop) { [weak self] in
+        guard let self, !leaving.isEmpty else { return }
+        let endpoints: [String] = inOrder.prefix(20).map(\.entry.endpoint)
+        context.logger.info(.main, "waiting for open streams") {
+            $0.field("endpoints", endpoints)
+            $0.field("hint", "lower grace_period to shut down sooner")
+        }
     }
 
     /// Ends at once.
@@ -519,7 +530,8 @@ extension HTTPServiceSettings {
         responseTimeout = listener.timeout.forResponse
         keepAliveInterval = listener.httpClient.keepAliveTimeout
         idleTimeout = listener.httpClient.idleConnectionTimeout
-        idleMax = listener.httpClient.idleConnectionsMax < 0 ? .max : listener.httpClient.idleConnectionsMax
+        idleMax = listener.httpClient.idleConnectionsMax.lasting
+        keepsSurplus = listener.httpClient.idleConnectionsMax == .auto
         pathPrefix = listener.address.pathPrefix
         responseHeadLimits = HeadLimits(
             bytesMax: listener.httpClient.responseHeadBytesMax, fieldsMax: listener.httpClient.responseHeadersMax)

@@ -97,6 +97,8 @@ struct ShareUnit {
             ExecReload=/bin/sh -c "kill -HUP ${MAINPID}"
             EnvironmentFile=\(share.environmentFile)
             Environment=\(ShareReport.fileVariable)=\(share.reportFile)
+            # A restart refuses visitors while it waits for open streams. Raise this if long requests must finish.
+            Environment=\(AgentConfig.graceDefaultVariable)=5s
             RuntimeDirectory=\(share.identifier)
             RuntimeDirectoryMode=0700
             SyslogIdentifier=\(share.identifier)

@@ -22,7 +22,8 @@ package enum ServiceCommands {
         name: "install", summary: "Run a sharing command from boot.",
         details: """
             Starts the command as a systemd service, waits until it is online, and prints its address. Run it with sudo. The service \
-            runs as you, with your login. If it does not come online within a minute, nothing is installed.
+            runs as you, with your login. If it does not come online within a minute, nothing is installed. Its grace period \
+            is 5s, unless the command or its file sets one.
             """,
         command: .serviceInstall, arguments: [command], flags: [name],
         examples: [

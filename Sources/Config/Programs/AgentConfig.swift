@@ -176,7 +176,16 @@ public struct AgentConfig: Configuration {
             Setting("qr", \.showsQRCode, "Show the public address as a QR code, to open it on a phone. Needs the live or plain format."),
         ]
 
+    /// Set in the units of `piko service install`. A flag there would override the share's own file.
+    package static let graceDefaultVariable = "PIKO_DEFAULT_GRACE_PERIOD"
+
     public mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) {
+        if !given.has("grace_period"), let text = given.environment[Self.graceDefaultVariable] {
+            guard let time = try? Duration(settingText: text), time > .zero else {
+                throw ConfigError("\(Self.graceDefaultVariable): must be a positive duration, such as 5s")
+            }
+            gracePeriod = time
+        }
         if device.enrols, device.stateFolder.isEmpty { device.stateFolder = String(given.environment["STATE_DIRECTORY"]?.prefix { $0 != ":" } ?? "") }
     }
 
@@ -215,7 +224,7 @@ public struct ListenerConfig: Equatable, Sendable {
         /// How long an idle connection is kept; zero means for ever.
         public var idleConnectionTimeout = Duration.seconds(90)
         /// How many idle connections are kept; zero keeps none, -1 sets no limit.
-        public var idleConnectionsMax = 100
+        public var idleConnectionsMax = IdleLimit.auto
         /// The largest head of a response, and its most field lines.
         public var responseHeadBytesMax = 1_048_576
         public var responseHeadersMax = 1_000
@@ -301,8 +310,8 @@ public struct ListenerConfig: Equatable, Sendable {
                 "http_client.idle_conn_timeout", \.httpClient.idleConnectionTimeout, check: Rule.notNegative,
                 "How long an idle connection to the service is kept for the next request. 0 means no limit."),
             Setting(
-                "http_client.max_idle_conns", \.httpClient.idleConnectionsMax, check: Rule.within(-1...65_536),
-                "How many idle connections to the service are kept. 0 keeps none, -1 sets no limit."),
+                "http_client.max_idle_conns", \.httpClient.idleConnectionsMax,
+                "How many idle connections to the service are kept. auto keeps 100, and more for 5s. 0 keeps none, -1 sets no limit."),
             Setting(
                 "http_client.max_response_header_bytes", \.httpClient.responseHeadBytesMax, check: Rule.within(1024...16_777_216),
                 "The size limit for a response's status line and headers, in bytes. If it is exceeded, the client gets 502."),

@@ -244,6 +244,17 @@ final class ConnectionTable {
     /// Counts what running requests and connections have carried so far.
     func countProgress() { for client in clients { client.countProgress() } }
 
+    /// Says what a drain waits for.
+    func logRunning() {
+        let endpoints = clients.compactMap { $0.request.target.endpoint?.name }
+        guard !endpoints.isEmpty else { return }
+        telemetry.log.info(.server, "waiting for open streams") {
+            $0.field("streams", endpoints.count)
+            $0.field("endpoints", Array(Set(endpoints).sorted().prefix(20)))
+            $0.field("hint", "lower grace_period to shut down sooner")
+        }
+    }
+
     /// The worker's time is over. Cuts the requests and streams that still run, so that the logs don't blame their services.
     func cutRunning() {
         var endpoints: [String] = []

@@ -22,6 +22,7 @@ final class Drain {
     private var again: CallbackTimer?
     /// Runs while the first bytes of new connections may still be on their way.
     private lazy var lastCall = CallbackTimer(loop) { [unowned self] in entrances.close() }
+    private lazy var notice = CallbackTimer(loop) { [unowned self] in connections.logRunning() }
     private var earliest = Instant.never
     private var agentsLeaveBy = Instant.never
     /// Until then, original agents may close their side of the pooled streams.
@@ -33,6 +34,8 @@ final class Drain {
     private static let timeMin = Duration.milliseconds(100)
     /// How long agents may take to connect to another node before their sessions are closed.
     private static let leaveTime = Duration.seconds(3)
+    /// A drain that takes longer logs what it waits for.
+    private static let noticeTime = Duration.seconds(2)
     private static let step = Duration.milliseconds(20)
 
     init(
@@ -75,6 +78,7 @@ final class Drain {
         let end = CallbackTimer(loop) { [unowned self] in finish() }
         self.end = end
         end.schedule(after: time)
+        notice.schedule(after: Self.noticeTime)
         check()
     }
 
@@ -99,6 +103,7 @@ final class Drain {
         end?.cancel()
         end = nil
         again?.cancel()
+        notice.cancel()
         connections.cutRunning()
         tunnels.dismissAll()
         supervisor.send(.drained)
