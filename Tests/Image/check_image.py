@@ -1,7 +1,7 @@
 """Builds the images of build/Dockerfile and judges them: what is in them, what they say of themselves, and how their programs run
 as a container runtime runs them. script/check-image prepares what this needs.
 
-    check_image.py FOLDER [--binaries FOLDER] [--cache FOLDER] [--save FILE]
+    check_image.py FOLDER [--binaries FOLDER] [--cache FOLDER] [--save FILE] [--previous FILE] [--load FILE]
 """
 
 import argparse
@@ -13,9 +13,8 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 import compose  # noqa: E402
-import documented  # noqa: E402
-import hosted  # noqa: E402
 import life  # noqa: E402
+import manual  # noqa: E402
 import volumes  # noqa: E402
 import yaml  # noqa: E402
 from engine import DOCKERFILE, ROOT, Engine, Failure, base_images, run  # noqa: E402
@@ -166,10 +165,16 @@ def main():
     parser.add_argument("--binaries", help="programs that are built already")
     parser.add_argument("--cache", help="a folder in which the image of Debian is kept for the next time")
     parser.add_argument("--save", help="a file for both images, which docker load and podman load read")
+    parser.add_argument("--previous", help="a file with the image of an earlier release, to upgrade from")
+    parser.add_argument("--load", help="a file that --save wrote; only the manual is followed")
     given = parser.parse_args()
+    engine = Engine(given.folder)
+    if given.load:
+        engine.load(given.load)
+        manual.check(engine, Network(), given.load, given.previous)
+        return
     step("texts")
     check_texts()
-    engine = Engine(given.folder)
     step(f"the images that the Dockerfile starts from: {', '.join(base_images().values())}")
     engine.make_debian(given.cache)
     engine.make_swift(given.binaries)
@@ -189,15 +194,15 @@ def main():
     check_config(engine, config)
     check_symbols(engine)
     check_chart(config, engine.folder / f"root-{IMAGE}")
+    archive = Path(given.save or engine.folder / "images.tar")
+    archive.unlink(missing_ok=True)
+    engine.save(archive, IMAGE, DEMO)
     if given.save:
-        Path(given.save).unlink(missing_ok=True)
-        engine.save(given.save, IMAGE, DEMO)
         ok(f"saved: {given.save}")
     network = Network()
     life.check(engine, network, IMAGE, DEMO)
-    documented.check(engine, IMAGE, DEMO)
     volumes.check(engine, network, IMAGE, volumes.without_state_folder(engine, IMAGE))
-    hosted.check(engine, network, IMAGE, DEMO)
+    manual.check(engine, network, archive, given.previous)
     compose.try_demo(engine, IMAGE, DEMO)
 
 

@@ -79,6 +79,8 @@ def base_images():
 
 
 class Engine:
+    program = "podman"
+
     def __init__(self, folder):
         self.folder = Path(folder)
         for name in ("tmp", "networks"):
@@ -260,7 +262,7 @@ class Container:
         self.engine, self.name = engine, name
 
     def inspect(self):
-        return json.loads(self.engine.run("podman", "inspect", self.name))[0]
+        return json.loads(self.engine.run(self.engine.program, "inspect", self.name))[0]
 
     @property
     def pid(self):
@@ -269,7 +271,7 @@ class Container:
     @property
     def log(self):
         """All that it wrote."""
-        done = subprocess.run(["podman", "logs", self.name], capture_output=True, text=True, env=self.engine.environment, check=False)
+        done = subprocess.run([self.engine.program, "logs", self.name], capture_output=True, text=True, env=self.engine.environment, check=False)
         return done.stdout + done.stderr
 
     def lines(self, message):
@@ -294,10 +296,10 @@ class Container:
 
     def execute(self, *command):
         """Runs a command in it, as `docker exec` and `kubectl exec` do."""
-        return self.engine.run("podman", "exec", self.name, *command)
+        return self.engine.run(self.engine.program, "exec", self.name, *command)
 
     def signal(self, name):
-        self.engine.run("podman", "kill", "--signal", name, self.name)
+        self.engine.run(self.engine.program, "kill", "--signal", name, self.name)
 
     def wait_end(self, seconds):
         """Its exit status."""
