@@ -276,7 +276,7 @@ def test_a_try_of_another_ca_loses_no_certificate(setup, tmp_path):
 def test_another_node_answers_the_challenge_and_finishes_the_order(setup, clusters):
     # The second configuration is the last, so the CA validates only at the second node.
     proxy = {"tls": {"client": {"server_name": "node.cluster.test", "root_cas": str(setup.ca.file)}}}
-    plain = [setup.config(proxy), setup.config(proxy)]
+    plain = [setup.config(proxy), setup.config(proxy, state="second")]
     public = [text.replace("\nproxy:\n", "\nproxy:\n  public_url: https://*.cluster.test\n") for text in plain]
     first = clusters.node(config=plain[0])
     second = clusters.node(join=[first], config=plain[1])

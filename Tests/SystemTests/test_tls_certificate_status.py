@@ -74,7 +74,7 @@ def test_an_agent_follows_the_order_of_another_node(setup, share, clusters):
     setup.ca.validates.clear()
     keys = f"cluster: {{gossip: {{secret_keys: [{'k' * 43}=]}}}}\n"
     first = clusters.node(config=setup.config(proxy) + keys)
-    second = clusters.node(join=[first], config=setup.config(proxy) + keys)
+    second = clusters.node(join=[first], config=setup.config(proxy, state="second") + keys)
     wait_all_active([first, second])
     setup.ca.invalid["shop.customer.test"] = Refusal("caa", "forbidden")
     agents = [share(node, "shop", "--host", "shop.customer.test") for node in (first, second)]

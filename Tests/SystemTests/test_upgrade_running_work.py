@@ -190,7 +190,7 @@ def test_an_upgrade_is_refused_while_a_challenge_lasts(setup: Any) -> None:
 def test_a_node_answers_for_another_throughout_its_upgrade(setup: Any, clusters: Any, pool: ThreadPoolExecutor) -> None:
     # The second configuration is the last, so the CA validates only at the second node.
     proxy = {"tls": {"client": {"server_name": f"node.{DOMAIN}", "root_cas": str(setup.ca.file)}}}
-    configs = [setup.config(proxy), setup.config(proxy)]
+    configs = [setup.config(proxy), setup.config(proxy, state="second")]
     first = clusters.node(config=configs[0])
     second = clusters.node(join=[first], config=configs[1])
     wait_all_active([first, second])

@@ -26,14 +26,16 @@ class Setup:
         self.context = ssl.create_default_context(cafile=self.ca.file)
         self.agents = []
 
-    def config(self, proxy=None, redirect=True, **acme):
-        """Returns the text. The CA validates at its redirect port from now on."""
+    def config(self, proxy=None, redirect=True, state=".", **acme):
+        """Returns the text. The CA validates at its redirect port from now on. Each further node needs its own `state` folder."""
+        folder = self.storage.parent / state
+        folder.mkdir(exist_ok=True)
         ports = [{"bind_addr": f"127.0.0.1:{free_port()}", "route": "redirect"}] * redirect
         self.ca.targets["http-01"] = [("127.0.0.1", int(port["bind_addr"].split(":")[1])) for port in ports]
         acme = {"accept_terms": True, "directory": f"{self.ca.url}/directory", "storage": str(self.storage), **acme}
         proxy = {"public_url": f"https://*.{DOMAIN}", "ports": ports} if proxy is None else {"ports": ports, **proxy}
         sections = {"acme": acme, "proxy": proxy, "upstream": {"auth": {"hmac_secret_key": KEY}}}
-        return yaml.safe_dump({**sections, "server": {"state_dir": str(self.storage.parent)}})
+        return yaml.safe_dump({**sections, "server": {"state_dir": str(folder)}})
 
     def node(self, config, workers=1):
         """Validations wait until the CA knows the node's port."""
