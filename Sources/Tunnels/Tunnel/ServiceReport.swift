@@ -7,7 +7,7 @@ internal import PikoReactor
 final class ServiceReport {
     private let line: SessionLine
     private let service: TunnelService
-    private var isReportedDown = false
+    private var reported = ServiceState.reachable
     private lazy var settling = CallbackTimer(line.server.loop) { [unowned self] in send() }
     private lazy var repeating = CallbackTimer(line.server.loop) { [unowned self] in
         service.retryService()
@@ -22,20 +22,27 @@ final class ServiceReport {
     init(_ line: SessionLine, service: TunnelService) {
         self.line = line
         self.service = service
+        // The doubt may be days old, and an earlier session has reported it.
+        if case .inDoubt = service.state { reported = service.state }
         serviceChanged()
     }
 
-    private var isDown: Bool { service.state == .down }
-
     func serviceChanged() {
-        if isReportedDown, !isDown { return send() }
-        if isDown, !settling.isScheduled { settling.schedule(after: Self.settleTime) }
+        guard service.isUnreachable else { return send() }
+        if !settling.isScheduled { settling.schedule(after: Self.settleTime) }
     }
 
+    /// Only an outage is repeated, so the server's warning about a doubt lapses.
     private func send() {
-        guard isDown || isReportedDown else { return }
-        isReportedDown = isDown
-        line.call(Array(#"{"call":"service","reachable":\#(!isReportedDown)}"#.utf8)) { _ in }
-        if isReportedDown { repeating.schedule(after: Self.repeatTime) } else { repeating.cancel() }
+        guard service.state != reported || reported == .down else { return }
+        reported = service.state
+        let member =
+            switch reported {
+            case .reachable: #""reachable":true"#
+            case .inDoubt: #""in_doubt":true"#
+            case .down: #""reachable":false"#
+            }
+        line.call(Array(#"{"call":"service",\#(member)}"#.utf8)) { _ in }
+        if reported == .down { repeating.schedule(after: Self.repeatTime) } else { repeating.cancel() }
     }
 }

@@ -127,14 +127,14 @@ final class WorkerAnswers {
 
     /// Whether the agent itself says that its service is down. The original agents never do.
     private func reportsDown(_ tunnel: Tunnel) -> Bool {
-        reportsUnreachable(tunnel) || tunnel.place.flatMap(agents.load)?.traits.contains(.unhealthy) == true
+        isCurrent(tunnel.serviceDownAt) || tunnel.place.flatMap(agents.load)?.traits.contains(.unhealthy) == true
     }
 
-    private func reportsUnreachable(_ tunnel: Tunnel) -> Bool { tunnel.serviceDownAt.map { loop.now - $0 < .seconds(60) } ?? false }
+    private func isCurrent(_ reportTime: Instant?) -> Bool { reportTime.map { loop.now - $0 < .seconds(60) } ?? false }
 
     private func service(of tunnel: Tunnel) -> String {
         guard let load = tunnel.place.flatMap(agents.load) else { return "ok" }
-        if reportsUnreachable(tunnel) { return "unreachable" }
+        if isCurrent(tunnel.serviceDownAt) || isCurrent(tunnel.serviceInDoubtAt) { return "unreachable" }
         // A pause may last only a second. Keep showing the failure for a minute, unless the service has answered since.
         let hasFailed = load.pausedUntil != 0 && load.pausedUntil &+ 60_000_000_000 > loop.now.nanoseconds
         return load.traits.contains(.unhealthy) ? "unhealthy" : hasFailed ? "unreachable" : "ok"

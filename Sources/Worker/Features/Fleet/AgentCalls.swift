@@ -60,6 +60,7 @@ final class AgentCalls {
         case "nodes": return port.tunnels.streams.answer(nodes: call)
         case "service":
             tunnel.serviceDownAt = call["reachable"] == .bool(false) ? port.context.loop.now : nil
+            tunnel.serviceInDoubtAt = call["in_doubt"] == .bool(true) ? port.context.loop.now : nil
             return .object([])
         case "report":
             let report = DeviceReport.members(of: call, isEnrolled: port.authentications.isDevice(tunnel))
