@@ -13,6 +13,7 @@ internal import PikoTelemetry
 @main
 enum CLIMain {
     static func main() {
+        InitProcess.exitOnStopSignals()
         exit(run(Array(ProgramEnvironment.arguments.dropFirst())))
     }
 
@@ -115,6 +116,7 @@ enum CLIMain {
         }
         // The agent starts itself anew, for an upgrade, by the way that it was started.
         if let own = ProgramEnvironment.startedPath { ProgramEnvironment.set("PIKO_STARTED_AS", own) }
+        InitProcess.holdStopSignals()
         let failure = ProcessReplacement.execute(path, arguments: [program] + words)
         throw CommandFailure("piko: \(failure) (\(program) must be in the same folder as piko)")
     }

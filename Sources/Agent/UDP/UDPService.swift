@@ -98,6 +98,7 @@ final class UDPService: TunnelService {
             $0.field("endpoint-id", endpoint)
             $0.field("addr", address.settingText)
             $0.field("err", problem)
+            if let hint = ContainerAdvice.hint(for: address.settingText) { $0.field("hint", hint) }
         }
     }
 }

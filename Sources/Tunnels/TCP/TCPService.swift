@@ -150,6 +150,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
             $0.field("endpoint-id", service.endpoint)
             $0.field("addr", service.dialer.target)
             $0.field("err", error.description)
+            if let hint = ContainerAdvice.hint(for: service.dialer.target) { $0.field("hint", hint) }
         }
         if asks {
             say(DirectPreamble.unreached)
