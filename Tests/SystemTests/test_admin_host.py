@@ -149,6 +149,30 @@ def test_a_key_expires(cluster):
     wait_until(lambda: node.get(HOST, "/status/node", headers=fields).status == 401, DEADLINE, every=0.2)
 
 
+def test_a_browsers_try_at_a_sites_connection_is_no_failure(cluster):
+    node = cluster.nodes[0]
+    for host, path in ((DOMAIN, "/listed"), (HOST, "/unlisted")):
+        with node.connect(f"site.{DOMAIN}") as client:
+            assert client.request("GET", path, host=host).status == 421
+    paths = wait_until(lambda: {one.get("path") for one in node.status("failures")["failures"]} & {"/listed", "/unlisted"}, DEADLINE)
+    assert paths == {"/listed"}
+
+
+def test_a_node_without_an_address_list_is_a_warning(joined):  # noqa: F811
+    cluster = joined(1, config={"admin": {"access": {"allow": ["127.0.0.0/8"]}}})
+    first = cluster.nodes[0]
+    set_host(first)
+    cluster.join("--admin.access.allow", "0.0.0.0/0,::/0")
+    bare = cluster.join()
+
+    def warned():
+        return [(one["other_node"], one["severity"]) for one in first.status("problems")["problems"] if "admin.access" in one["text"]]
+
+    wait_until(lambda: warned() == [(bare.id, "warning")], DEADLINE, warned, 0.2)
+    assert first.apply({"admin.host": None}).returncode == 0
+    wait_until(lambda: not warned(), DEADLINE, warned, 0.2)
+
+
 def test_each_node_applies_its_own_address_list(cluster):
     assert "admin.access: differs" in cluster.applied and cluster.nodes[1].id in cluster.applied
     for node, status in zip(cluster.nodes, (403, 200), strict=True):

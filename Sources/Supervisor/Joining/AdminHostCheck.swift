@@ -10,6 +10,7 @@ import PikoText
 enum AdminHostCheck {
     /// A node answers it with its `accessText`.
     static let accessCall = "admin-access"
+    private static let separator = " except "
 
     /// Browsers keep a site's scripts and service workers, and those could read a key at the same origin.
     static func requireUnused(_ host: String, owners: OwnerMap, offers: AgentOffers, endpoints: [String]) throws(ConfigError) {
@@ -21,7 +22,16 @@ enum AdminHostCheck {
     /// Equal for nodes with the same address lists.
     static func accessText(_ config: ServerConfig) -> String {
         let entrance = config.admin.entrance
-        return [entrance.allow, entrance.deny].map { Set($0).sorted().joined(separator: ",") }.joined(separator: " except ")
+        return [entrance.allow, entrance.deny].map { Set($0).sorted().joined(separator: ",") }.joined(separator: separator)
+    }
+
+    static func hasNoList(_ accessText: String) -> Bool { accessText == separator }
+
+    /// Whether the host is set, and this node keeps some addresses away from it.
+    static func restrictsHost(_ config: ServerConfig) -> Bool {
+        if config.adminHost.isEmpty { return false }
+        let entrance = config.admin.entrance
+        return !entrance.deny.isEmpty || AddressBlocks(checked: entrance.allow).isRestrictive
     }
 
     /// `answers`: those of the other nodes to `accessCall`.

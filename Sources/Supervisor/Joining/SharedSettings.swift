@@ -16,6 +16,7 @@ final class SharedSettings: NodeFeature {
     private let parts: NodeParts
     private let editor: SettingsEditor
     private let releaseTraffic: () -> Void
+    private let adminAccess: AdminAccessWatch
     private var timer: CallbackTimer?
     /// Why the record is not in force here.
     private(set) var failure: String?
@@ -36,6 +37,7 @@ final class SharedSettings: NodeFeature {
         self.parts = parts
         self.editor = editor
         self.releaseTraffic = releaseTraffic
+        adminAccess = AdminAccessWatch(parts) { editor.running }
     }
 
     func start() {
@@ -50,9 +52,7 @@ final class SharedSettings: NodeFeature {
                 reply(Array(error.message.utf8))
             }
         }
-        parts.calls.serve(AdminHostCheck.accessCall) { [unowned self] _, _, reply in
-            reply(Array(AdminHostCheck.accessText(editor.running).utf8))
-        }
+        adminAccess.start()
         parts.calls.serve(Self.outcomeCall) { [unowned self] _, _, reply in
             guard waiting.count < Self.waitingMax else { return reply(Array("is busy with another change".utf8)) }
             waiting.append(reply)
@@ -60,7 +60,11 @@ final class SharedSettings: NodeFeature {
         }
     }
 
-    func stop() { timer.take()?.cancel() }
+    func stop() {
+        timer.take()?.cancel()
+        adminAccess.stop()
+    }
+
     func configurationChanged() { timer?.schedule(after: .seconds(1)) }
     func recordsChanged(_ keys: [RecordKey]) {
         guard keys.contains(where: { $0 == Self.key || [.settingsField, .rule, .tokenKey].contains($0.kind) }) else { return }
@@ -68,7 +72,10 @@ final class SharedSettings: NodeFeature {
         timer?.schedule(after: .zero)
     }
     var unfinishedWork: UnfinishedWork? { parts.ports.holdsTraffic && failure == nil ? .brief : nil }
-    var problems: [Problem] { complaint.map { [Problem(.configuration, failure == nil ? .warning : .critical, since: since, $0)] } ?? [] }
+    var problems: [Problem] {
+        guard let complaint else { return adminAccess.problems }
+        return [Problem(.configuration, failure == nil ? .warning : .critical, since: since, complaint)] + adminAccess.problems
+    }
 
     func recordsStateChanged() {
         releaseIfCurrent()

@@ -43,7 +43,9 @@ struct ExchangeReport: ~Copyable {
         if isDeclined { return telemetry.requestMoved() }
         telemetry.requestFinished(client.head.method, summary, client.request.countedEndpoint, client.trace, counted: counted)
         // After the request is counted: that marks its endpoint as known, even if the route has just been forgotten.
-        if !isNode, let cause = summary.failure { telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) } }
+        if !isNode, let cause = summary.failure, !Self.isSentToAdminHost(client) {
+            telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) }
+        }
         counted = .all
         guard telemetry.accessLog.isEnabled else { return }
         let entry = Self.entry(client, summary)
@@ -55,6 +57,11 @@ struct ExchangeReport: ~Copyable {
         }
         responseFields = []
         responseBytes.removeAll()
+    }
+
+    /// A browser has tried a site's connection for `admin.host`. It now opens a new one, so nothing has failed.
+    private static func isSentToAdminHost(_ client: ProxyConnection) -> Bool {
+        client.summary.status == 421 && client.withHeadBytes { client.port.entrances.roles.isForAdmins(client.head, $0) }
     }
 
     /// The summary, with Piko's own faults taken off the service.
