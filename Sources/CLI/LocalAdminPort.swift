@@ -12,13 +12,34 @@ enum LocalAdminPort {
     /// The URL to ask. The default port comes first, because it may be an SSH tunnel to another server. A token may be that server's, so
     /// a command with a token looks nowhere else.
     static func url(_ config: StatusConfig, _ invocation: Invocation) -> ServerURL {
-        guard invocation.configPath == nil, config.token.isEmpty, !invocation.flags.contains(where: { $0.name == "server.url" }),
-            !mayListen(config.url), let listeners = ControlCommand.info(ServerConfig())?.answer["listeners"]?.array,
-            let address = listeners.first(where: { $0.text("name") == "admin" })?.text("address"),
+        guard namesNoServer(config, invocation), !mayListen(config.url) else { return config.url }
+        return localServer()?.url ?? config.url
+    }
+
+    /// The local server's control socket, if the URL is that server's and a guard keeps this command out.
+    static func socketIfRefused(_ config: StatusConfig, _ invocation: Invocation) -> String? {
+        guard namesNoServer(config, invocation), let local = localServer(), local.url.port == config.url.port else { return nil }
+        guard [config.url.host, "127.0.0.1", "::1"].contains(local.url.host) else { return nil }
+        let path = "/status/node"
+        if (try? Questioner(within: .seconds(2)).get(path, from: config.url, secure: nil))?.status == 200 { return nil }
+        // An older server has no reports at its socket. The port's refusal then says more.
+        var trial = StatusConfig()
+        trial.controlSocket = local.socket
+        return (try? StatusCommand.get(path, trial)) == nil ? nil : local.socket
+    }
+
+    private static func namesNoServer(_ config: StatusConfig, _ invocation: Invocation) -> Bool {
+        invocation.configPath == nil && config.token.isEmpty && !invocation.flags.contains { $0.name == "server.url" }
+    }
+
+    private static func localServer() -> (url: ServerURL, socket: String)? {
+        let server = (try? ControlCommand.target(of: Invocation(command: .manage, flags: []))) ?? ServerConfig()
+        guard let info = ControlCommand.info(server),
+            let address = info.answer.items("listeners").first(where: { $0.text("name") == "admin" })?.text("address"),
             var url = try? ServerURL(settingText: "http://" + address)
-        else { return config.url }
+        else { return nil }
         if ["0.0.0.0", "::"].contains(url.host) { url.host = "localhost" }
-        return url
+        return (url, info.path)
     }
 
     private static func mayListen(_ url: ServerURL) -> Bool {

@@ -19,6 +19,7 @@ enum StatusCommand {
             config.token = try APIClient.key(in: environment)
         }
         config.url = LocalAdminPort.url(config, invocation)
+        config.controlSocket = LocalAdminPort.socketIfRefused(config, invocation)
         if !config.isOutputChosen, ProgramEnvironment.isTerminal(1) { config.output = .table }
         let path = try path(of: invocation)
         if config.watch > .zero { return try StatusWatch.run(invocation.command, path, config) }
@@ -28,7 +29,7 @@ enum StatusCommand {
             if !warnings.isEmpty { Output.complain(warnings) }
             return text(of: value, config.output, invocation.command)
         } catch {
-            throw CommandFailure("piko: \(config.url.settingText): \(error.message)")
+            throw CommandFailure("piko: \(config.controlSocket ?? config.url.settingText): \(error.message)")
         }
     }
 
@@ -124,14 +125,26 @@ enum StatusCommand {
         return value
     }
 
-    /// Nil if the answer is 404, unless `admin.host` says that only the admin port has the report.
-    static func find(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue? {
+    /// The answer of the control socket, if the configuration has one, or else of the admin port.
+    private static func send(_ path: String, _ config: StatusConfig, posting: [String]) throws(CommandFailure) -> (status: Int, body: [UInt8]) {
+        if let socket = config.controlSocket {
+            let question = JSONValue(fields: ["path": .string(String(path.dropFirst("/status/".count))), "node": .string(config.forward)])
+            let line = try ControlCommand.ask("report", question.allMembers, at: socket, within: Questioner.timeMax)
+            let answer = try ControlCommand.result(of: line)
+            return (Int(answer.number("status")), Array(answer.text("text").utf8))
+        }
         let url = config.url
         let query = config.forward.isEmpty ? "" : "?forward=\(config.forward)"
         let fields = config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"]
         let answer = try Questioner().get(
             url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields + posting,
             method: posting.isEmpty ? .get : .post)
+        return (answer.status, answer.body)
+    }
+
+    /// Nil if the answer is 404, unless `admin.host` says that only the admin port has the report.
+    static func find(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue? {
+        let answer = try send(path, config, posting: posting)
         if answer.status == 404, !String(decoding: answer.body, as: UTF8.self).contains("use the admin port") { return nil }
         let value: JSONValue
         do throws(JSONError) {

@@ -20,6 +20,8 @@ struct StatusConfig: Configuration {
     var tls = ClientTLS()
     /// Sent to a server that asks for tokens; empty: none.
     var token = ""
+    /// Asked in place of the URL, if that port refuses this command.
+    var controlSocket: String?
     /// The node that answers; empty: the one that is asked.
     var forward = ""
     var output = OutputFormat.yaml

@@ -4,6 +4,7 @@
 public enum StatusRoute: String, CaseIterable, Sendable {
     case node, workers, ports, routes, endpoints, health, failures, problems, history, usage, certificates, records, devices
     case devicePage = "devices/"
+    case agentCounts = "upstream/endpoints"
     case tunnels = "upstream/tunnels"
     case tunnelsOfEndpoint = "upstream/tunnels/"
     case impairedTunnels = "upstream/impaired"

@@ -28,6 +28,7 @@ package struct AccessDocument: Document {
     package var author: String?
     package var node = ""
     package var version: String?
+    package var server: ServerOutline?
 
     package init() {}
 
@@ -36,6 +37,32 @@ package struct AccessDocument: Document {
         fields.map("author", &author, "The caller's name in the audit log.")
         fields.map("node", &node)
         fields.optional("version", &version, "The node's version. Missing before 0.5.0.")
+        fields.optional("server", &server, "How the node is set up. Missing up to 0.7.0.")
+    }
+}
+
+/// How a node is set up.
+package struct ServerOutline: Document {
+    package var domain = ""
+    package var proxyURL = ""
+    package var upstreamURL = ""
+    package var hasAgentKeys = false
+    package var hasClientKeys = false
+    package var hasTenants = false
+    package var hasFleet = false
+    package var hasLogin = false
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("domain", &domain, "Empty without server.domain.")
+        fields.map("proxy_url", &proxyURL, "The clients' port, as the node's own machine reaches it.")
+        fields.map("upstream_url", &upstreamURL, "The same for the agents' port.")
+        fields.map("has_agent_keys", &hasAgentKeys, "Whether upstream.auth is set.")
+        fields.map("has_client_keys", &hasClientKeys, "Whether proxy.auth is set.")
+        fields.map("has_tenants", &hasTenants)
+        fields.map("has_fleet", &hasFleet, "Whether devices can enrol.")
+        fields.map("has_login", &hasLogin, "Whether login.providers is set.")
     }
 }
 

@@ -110,6 +110,14 @@ public struct InviteTerms: Equatable, Sendable {
         return "piko login \(url)\(trust)\(unusualForwardURL.map { " --forward-url " + $0 } ?? "") --token \(token.text)"
     }
 
+    /// The same login as a `PIKO_LOGIN` line. `read` gets the path of the server's own certificate, if it has one.
+    package func environmentLine(_ token: InviteToken, read: (String) -> [UInt8]?) -> String? {
+        var fields = ["url": url, "token": token.text]
+        fields["forward_url"] = unusualForwardURL
+        if !certificateFile.isEmpty { fields["ca"] = String(decoding: read(certificateFile) ?? [], as: UTF8.self) }
+        return (try? LoginVariable(fields: fields))?.line
+    }
+
     public func reserves(_ name: String) -> Bool { reservedNames.split(separator: " ").contains { $0 == name } }
 
     /// Skips lines that it does not know.

@@ -106,6 +106,7 @@ final class APIRouter: NodeFeature {
         [
             Operation("getAccess", .get("access"), for: .visitor, "Tell what the caller may do.", run: access),
             Operation(command: "api", answer: serveSocket),
+            SocketReports(parts) { [unowned self] path, reply in table.answer(status: path) { reply($0.report) } }.operation,
             Operation(status: .openAPI) { [unowned self] _, reply in reply(openAPI) },
         ]
     }
@@ -116,6 +117,9 @@ final class APIRouter: NodeFeature {
         access.author = call.caller.author
         access.node = parts.records.nodeID
         access.version = BuildInfo.version
+        let proxyPort = parts.ports.addresses(.proxy).first?.port ?? 0
+        let upstreamPort = parts.ports.addresses(.upstream).first?.port ?? proxyPort
+        access.server = ServerOutline(lifecycle.setup.config, proxyPort: proxyPort, upstreamPort: upstreamPort)
         call.reply(access)
     }
 

@@ -260,6 +260,7 @@ extension NewInvite {
         var document = InviteDocument()
         document.token = token
         document.command = line
+        document.environmentLine = environmentLine
         document.id = id
         document.expires = expiry.map(DateTime.init(unixSeconds:))
         return document

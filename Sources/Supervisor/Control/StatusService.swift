@@ -10,6 +10,11 @@ import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
 
+/// A feature that remembers the agents that have left.
+protocol AgentHistory {
+    var hasHadAgent: Bool { get }
+}
+
 /// Reports on the node, its workers and its traffic.
 final class StatusService: OperationSource {
     private let parts: NodeParts
@@ -60,10 +65,12 @@ final class StatusService: OperationSource {
             Operation(status: .ports) { [self] in PortReport.json(lifecycle.setup.config, parts.ports, registry.routes) },
             Operation(status: .traffic) { [self] in trafficReport },
             Operation(status: .endpoints) { [self] in endpoints.json },
+            Operation(status: .agentCounts) { [self] in .object(registry.routes.endpoints.map { JSONMember($0.name, .count($0.value)) }) },
             Operation(status: .usage) { [self] in usageReport },
             Operation(status: .online) { [self] path, reply in reply(online.report(at: path, registry.routes)) },
             Operation(status: .history) { [self] in
                 history.report(node: registry.nodeID, current: (clientTotals, parts.loop.now, SystemClock.unixNanoseconds))
+                    .updating(fields: ["has_had_agent": .bool(hasHadAgent)])
             },
             Operation(status: .metrics) { [self] path, reply in
                 var report = cluster()?.report(path) ?? Report(status: 200)
@@ -91,6 +98,8 @@ final class StatusService: OperationSource {
             },
         ]
     }
+
+    private var hasHadAgent: Bool { features.contains { ($0 as? any AgentHistory)?.hasHadAgent == true } }
 
     private var endpoints: [EndpointEntry] { EndpointReport.entries(registry, traffic, now: parts.loop.now, explain: explainOutage) }
 

@@ -31,6 +31,7 @@ struct NewInvite {
     let line: String
     let expiry: UInt64?
     let isOldKind: Bool
+    var environmentLine: String?
 }
 
 /// Checks each change against the table of owners, and writes its records.
@@ -162,7 +163,9 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let token = try order.signed(terms, old: isOldKind ? (scope, change.endpointsMax ?? user.endpointsMax) : nil)
         try files.note(order, isOldKind: isOldKind)
         changes.append(OwnerRecords.add(User.Invite(id: order.id, expiry: order.expiry, isOldKind: isOldKind), to: user.id))
-        let invite = NewInvite(id: order.id, token: token.text, line: terms.login(token), expiry: order.expiry, isOldKind: isOldKind)
+        let invite = NewInvite(
+            id: order.id, token: token.text, line: terms.login(token), expiry: order.expiry, isOldKind: isOldKind,
+            environmentLine: terms.environmentLine(token) { try? FileContents.readFile($0, bytesMax: 65_536) })
         try write(changes, isBestEffort: isOldKind) { done(invite, $0) }
     }
 

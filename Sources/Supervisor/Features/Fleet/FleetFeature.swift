@@ -14,7 +14,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// Answers workers and operators, and hands each order to the worker that has the device.
-final class FleetFeature: NodeFeature, OperationSource {
+final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private let devices: DeviceOperations
     private let enrolment: EnrolmentOperation
     private let log: Logger
@@ -66,6 +66,8 @@ final class FleetFeature: NodeFeature, OperationSource {
     }
 
     func clusterChanged(_ event: ClusterEvent) { duplicates.clusterChanged(event) }
+
+    var hasHadAgent: Bool { (0..<InventoryPages.count).contains { !inventory.entries(onPage: $0).isEmpty } }
 
     func enrolments(of tenant: String) -> Set<String> { shared.enrolments(of: tenant) }
 
