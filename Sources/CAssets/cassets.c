@@ -1,4 +1,4 @@
-/* The files of the admin page. They lie beside this file in page/, where editors and browsers can read them. */
+/* The files of the admin page. They are in page/, where editors and browsers can read them. */
 #include "cassets.h"
 
 /* #embed is of C23; this compiler has it in every language. */
@@ -37,6 +37,9 @@ static const uint8_t people_js[] = {
 static const uint8_t events_js[] = {
 #embed "page/events.js"
 };
+static const uint8_t start_js[] = {
+#embed "page/start.js"
+};
 static const uint8_t style_css[] = {
 #embed "page/style.css"
 };
@@ -59,6 +62,7 @@ static const struct {
     [CASSETS_ENDPOINTS_JS] = {endpoints_js, sizeof endpoints_js},
     [CASSETS_PEOPLE_JS] = {people_js, sizeof people_js},
     [CASSETS_EVENTS_JS] = {events_js, sizeof events_js},
+    [CASSETS_START_JS] = {start_js, sizeof start_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
 };

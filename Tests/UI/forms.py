@@ -27,7 +27,7 @@ def expect(browser: Any, view: str, column: str, *texts: str) -> None:
 
 
 def take_secret(browser: Any) -> str:
-    secret = browser.wait(lambda: browser.execute_script("return document.querySelector('dialog textarea')?.value"), "the secret")
+    secret = browser.wait(lambda: browser.execute_script("return document.querySelector('dialog pre')?.textContent"), "the secret")
     press(browser, "Copy", "Close")
     browser.wait(lambda: not browser.find_elements(By.CSS_SELECTOR, "dialog *"), "an empty dialog")
     return str(secret)
@@ -35,7 +35,7 @@ def take_secret(browser: Any) -> str:
 
 def assert_fits(browser: Any, name: str) -> None:
     """At most three screens long, and no wider than the window."""
-    for width in (1280, 400):
+    for width in (1280, 390):
         metrics = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
         browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
         size = browser.execute_script("return [document.documentElement.scrollWidth, document.documentElement.scrollHeight]")

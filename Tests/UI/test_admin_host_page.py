@@ -47,8 +47,14 @@ def test_the_link_outlasts_a_reload_and_an_upgrade(pair, place):
         wait_for_rights(browser)
         assert "piko_admin" not in browser.execute_script("return JSON.stringify([location, localStorage])")
         assert browser.get_cookies() == []
+        browser.execute_script("""
+            const real = fetch;
+            window.modes = new Set();
+            window.fetch = (url, options) => modes.add(options.credentials) && real(url, options);""")
         invite(browser, f"ada{place}")
+        assert browser.execute_script("return [...modes]") == ["omit"]
         expect(browser, "nodes", "Status", "serving", "serving")
+        assert "421" not in [row["Status"] for row in browser.rows("failures")]
 
         succeeds("server", "upgrade", *node.control)
         invite(browser, f"bob{place}")

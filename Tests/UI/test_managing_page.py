@@ -127,6 +127,9 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     browser.show("endpoint?name=ada-wiki")
     browser.wait(lambda: "Who gets in" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
     press(browser, "Protect")
+    # This server has no login and no tenants.
+    assert [one.get_attribute("name") for one in browser.find_elements(By.CSS_SELECTOR, "dialog [name]")] == ["allow_ip", "require_token"]
+    assert_fits(browser, "protect")
     fill(browser, allow_ip="the office")
     press(browser, "Protect")
     browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "[name=allow_ip][aria-invalid]"), "the field at fault")
@@ -134,8 +137,12 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     press(browser, "Protect")
     browser.wait(lambda: far.get("ada-wiki").status == near.get("ada-wiki").status == 403, "a stranger's refusal")
     browser.wait(lambda: "needs an address in 203.0.113" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
+    browser.wait(lambda: browser.text("#endpoint-access.good") == "protected: allow list", lambda: browser.text("#endpoint-marks"))
+    assert not browser.find_element(By.ID, "protect").is_displayed()
     assert_fits(browser, "protected")
-    expect(browser, "ways", "State", "guarded", "guarded", "guarded")
+    # The agent's node has another port.
+    expect(browser, "ways", "Certificate", "from a file", "", "", "")
+    expect(browser, "ways", "State", "", "guarded", "guarded", "guarded")
     assert "fewer visitors: ada-wiki" in browser.text("#notice")
     press(browser, "Change rule")
     fill(browser, allow_ip="198.51.100.7")
@@ -145,6 +152,22 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     browser.wait(lambda: far.get("ada-wiki").status == 200, "the rule's end")
     near.server.wait_log("^audit$", action="rule.remove")
     assert [line["action"] for line in near.server.logged("^audit$", object="ada-wiki")] == ["rule.add", "rule.set", "rule.remove"]
+
+
+def test_protect_offers_a_login_and_tenants_where_they_exist(team: Team, browser: Any) -> None:
+    config = team.folder / "server.yaml"
+    (team.folder / "login.key").write_text(succeeds("token", "key"))
+    provider = f"{{id: staff, issuer: 'https://127.0.0.1:{free_port()}', client_id: a, client_secret: b}}"
+    config.write_text(f"login: {{host: login.localhost, key_files: [{team.folder}/login.key], providers: [{provider}]}}")
+    node = team.add("--config.path", config)
+    admin_of(node)("PUT", "tenants/acme", {})
+    open_as_admin(browser, node)
+    browser.show("endpoint?name=wiki")
+    press(browser, "Protect")
+    assert browser.find_elements(By.CSS_SELECTOR, "dialog [name=without_tenant]")
+    fill(browser, allow_email="ada@example.com")
+    press(browser, "Protect")
+    browser.wait(lambda: browser.text("#endpoint-access.good") == "protected", lambda: browser.text("dialog"))
 
 
 def test_tenants_devices_and_the_end_of_a_key(team: Team, browser: Any, program: Any) -> None:

@@ -147,7 +147,7 @@ proxy: {{routes: [shop.test=shop]}}
     browser.get(page_of(node))
     browser.wait(lambda: browser.rows("certificates"), "the certificate")
     [row] = browser.rows("certificates")
-    assert row["State"] == "failed" and "cannot reach the CA" in row["Last error"] and row["Next attempt"].startswith("20")
+    assert row["State"] == "failed" and "cannot reach the CA" in row["Last error"] and re.search(r"\d\d:\d\d:\d\d ", row["Next attempt"])
     agent = peers.call(agents.Agent.connect(node.upstream, "shop"))
     browser.wait(lambda: [(row["Address"], row["Certificate"]) for row in browser.rows("endpoints")] == [("https://shop.test", "missing")],
                  lambda: browser.rows("endpoints"), 10)

@@ -31,7 +31,8 @@
 #define CASSETS_DIALOG_JS 17
 #define CASSETS_ENDPOINTS_JS 18
 #define CASSETS_EVENTS_JS 19
-#define CASSETS_COUNT 20
+#define CASSETS_START_JS 20
+#define CASSETS_COUNT 21
 
 /* The length of a file; 0 when there is none of this number. */
 size_t cassets_length(int file);

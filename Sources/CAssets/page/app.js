@@ -8,12 +8,14 @@ import { eventTables } from "./events.js";
 import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize, verdictsOfOlderNode } from "./health.js";
 import { deviceTable, portTable, routeTable } from "./lists.js";
 import { tenantTable, userTable } from "./people.js";
-import { Chart, Table, age, bytes, count, day, element, latency, listed, number, percent, rate, setLink, setText } from "./tables.js";
+import { drawStart } from "./start.js";
+import { Chart, Table, age, bytes, count, element, latency, listed, moment, number, percent, rate, setLink, setText, withMoments } from "./tables.js";
 import { currentView, linkTo, showView } from "./views.js";
 
 const EVERY = 2000;              // between two rounds
 const TOLD_EVERY = 10_000;       // for what changes seldom and is long: routes and certificates
 const FADING = 0.85;             // per reading: an error share covers about the last 15 seconds
+const WINDOW = 60;               // seconds that a point of a chart covers
 const NODES_MAX = 64;            // nodes that are asked
 const $ = (id) => document.getElementById(id);
 
@@ -99,8 +101,10 @@ function readEndpoints(node, entries) {
 }
 
 /** The last hour in samples. Older nodes don't report the current minute, so this page's readings stand in for it. */
-function readHistory(node, { samples, current }) {
+function readHistory(node, { samples, current, has_had_agent: hasHadAgent }) {
+  node.hasHadAgent ||= hasHadAgent;
   node.history = samples;
+  node.historyTime = performance.now();
   if (current) {
     node.recent = [current];
     return;
@@ -184,6 +188,7 @@ async function readAccess() {
   if (!access || token !== session.token) return;
   knowsAccess = true;
   session.mayChange = access.may_change;
+  session.server = access.server ?? null;
   document.body.classList.toggle("admin", access.may_change);
 }
 
@@ -274,7 +279,7 @@ function showProblems(all) {
     setText(line.children[0], label(one.subject));
     setLink(line.children[0], problemLink(one));
     setText(line.children[3], one.names?.size > 1 ? listed([...one.names].map(label), 4) : "");
-    setText(line.children[1], one.names?.size > 1 ? one.text.replace("this endpoint", "them") : one.text);
+    setText(line.children[1], withMoments(one.names?.size > 1 ? one.text.replace("this endpoint", "them") : one.text));
     const share = one.share > 0 ? `${percent(one.share)} of requests fail` : "";
     const since = one.since === null || one.since === undefined ? "" : `since ${clock(one.since)} (${age(one.since)})`;
     setText(line.children[2], [share, since].filter(Boolean).join(", "));
@@ -287,8 +292,8 @@ function showProblems(all) {
   };
 }
 
-/** The time so many seconds ago, or the date if that is more than a day. */
-const clock = (ago) => ago > 86_400 ? day(Date.now() - ago * 1000) : new Date(Date.now() - ago * 1000).toLocaleTimeString("en-GB", { timeStyle: "long" });
+/** The time so many seconds ago. */
+const clock = (ago) => moment(Date.now() - ago * 1000);
 
 function fail(error) {
   say("bad", "The admin port does not answer");
@@ -392,8 +397,8 @@ const tables = {
   certificates: new Table($("certificates"), "Automatic certificates", [
     { name: "Name", value: (row) => row.name, kind: () => "name long", title: (row) => row.name },
     { name: "State", value: (row) => WEIGHTS[certificateMark(row)], text: (row) => row.state, kind: (row) => `badge ${certificateMark(row)}`, isRanked: true },
-    { name: "Days left", isFigure: true, value: (row) => row.days_left, text: (row) => number(row.days_left), title: (row) => row.expires ?? "" },
-    { name: "Next attempt", value: (row) => row.next_attempt ?? "–", kind: () => "name" },
+    { name: "Days left", isFigure: true, value: (row) => row.days_left, text: (row) => number(row.days_left), title: (row) => moment(row.expires) },
+    { name: "Next attempt", value: (row) => row.next_attempt ?? "", text: (row) => moment(row.next_attempt), kind: () => "name" },
     { name: "Last error", value: (row) => row.last_error, kind: () => "cause", title: (row) => row.last_error },
   ], { sortBy: 1, descending: true, searched: (row) => [row.name, row.state, row.last_error], empty: "This server has no automatic certificates." }),
   workers: new Table($("workers"), "Workers: the processes that carry the traffic", [
@@ -452,35 +457,53 @@ function judge(node) {
 
 let hasHistory = false;
 
-/** Puts the last hour in front of what the charts show. The nodes' minutes are added up by how long ago they were. */
-function drawHistory(all, time) {
+/** A node's samples in the window that ended so many seconds ago, each with the share of it that lies there. */
+function samplesAt(node, ago) {
+  const samples = [...node.history, ...node.recent].filter((one) => one.seconds > 0);
+  const latest = Date.parse(samples.at(-1)?.end);
+  return samples.map((one) => {
+    const end = (latest - Date.parse(one.end)) / 1000;
+    return { ...one, share: (Math.min(end + one.seconds, ago + WINDOW) - Math.max(end, ago)) / one.seconds };
+  }).filter((one) => one.share > 0);
+}
+
+/**
+ * Each chart's point for that window: { values, texts }. Null if no node knows the time.
+ * The present gets the same window as the past. Otherwise two quiet seconds would look like an outage.
+ */
+function pointsAt(all, ago) {
+  const ofNodes = all.map((node) => samplesAt(node, ago)).filter((samples) => samples.length);
+  if (!ofNodes.length) return null;
+  const total = (samples, get) => sum(samples, (one) => get(one) * one.share);
+  const rateOf = (name) => sum(ofNodes, (samples) => total(samples, (one) => one[name]) / total(samples, (one) => one.seconds));
+  const bounds = all[0].now.requests.latency_bounds_seconds;
+  const counts = [...bounds, Infinity].map((_, index) => total(ofNodes.flat(), (one) => one.latency_counts[index]));
+  const latencies = [0.5, 0.99].map((share) => percentile(counts, bounds, share));
+  return {
+    requests: { values: [rateOf("requests")] },
+    errors: { values: [rateOf("errors")] },
+    latency: { values: latencies.map((one) => one.value), texts: latencies.map((one) => one.text) },
+    bytes: { values: [rateOf("bytes_out"), rateOf("bytes_in")] },
+  };
+}
+
+function drawCharts(all) {
+  if (!hasHistory && !all.every((node) => node.history || node.problem)) return;
+  const time = performance.now();
+  // A node that misses a reading still serves, so its last minute counts for a while.
+  const known = all.filter((node) => node.now && time - node.historyTime < WINDOW * 1000);
+  for (let ago = hasHistory ? 0 : 3600 - WINDOW; ago > 0; ago -= WINDOW / 2) {
+    for (const [name, { values }] of Object.entries(pointsAt(known, ago) ?? {})) charts[name].put(time - ago * 1000, values);
+  }
   hasHistory = true;
-  const minutes = new Map();
-  for (const node of all) {
-    for (const sample of node.history ?? []) {
-      const minute = Math.floor((Date.parse(node.now.now) - Date.parse(sample.end)) / 60_000);
-      const sum = minutes.get(minute) ?? { requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, latencies: sample.latency_counts.map(() => 0) };
-      for (const [name, of] of [["requests", "requests"], ["errors", "errors"], ["bytesIn", "bytes_in"], ["bytesOut", "bytes_out"]]) sum[name] += sample[of] / sample.seconds;
-      sample.latency_counts.forEach((count, index) => { sum.latencies[index] += count; });
-      minutes.set(minute, sum);
-    }
-  }
-  const bounds = all[0]?.now.requests.latency_bounds_seconds ?? [];
-  for (const [minute, sum] of [...minutes].sort((left, right) => right[0] - left[0])) {
-    // The middle of the minute, and never after what was measured here.
-    const at = Math.min(time - 1, time - (minute + 0.5) * 60_000);
-    charts.requests.put(at, [sum.requests]);
-    charts.errors.put(at, [sum.errors]);
-    charts.latency.put(at, [0.5, 0.99].map((share) => percentile(sum.latencies, bounds, share).value));
-    charts.bytes.put(at, [sum.bytesOut, sum.bytesIn]);
-  }
+  const points = pointsAt(known, 0);
+  for (const [name, chart] of Object.entries(charts)) chart.add(time, points?.[name].values ?? chart.lines.map(() => null), points?.[name].texts);
 }
 
 function draw() {
   const all = [...nodes.values()];
   for (const node of all) [node.shown, node.mark, node.isExplained] = judge(node);
   const answering = all.filter((node) => node.now && !node.problem);
-  const measured = answering.filter((node) => node.rates);
   const failures = mergeFailures(answering.map((node) => ({ node: node.id, now: node.now.now, failures: node.failures })));
   const reports = mergeReports(answering.map((node) => ({ node: node.id, now: node.now.now, problems: node.reports })));
   const apart = answering.filter((node) => !isJudged(node)).map((node) => ({ now: node.now.now, verdicts: node.verdicts }));
@@ -489,28 +512,18 @@ function draw() {
   const lacksNodes = Boolean(clusterProblem) || all.some((node) => node.problem);
   for (const row of endpoints) row.lacksNodes = lacksNodes;
   const tunnels = sum(answering, (node) => node.now.upstreams);
-  const total = (name) => measured.length ? sum(measured, (node) => node.rates[name]) : null;
-  const [requests, errors] = ["requests", "errors"].map(total);
-  // A node's own bytes include what it carried for other nodes; those of endpoints are counted once.
-  const [bytesOut, bytesIn] = ["bytesOut", "bytesIn"].map((name) => measured.length ? sum(endpoints, (row) => row[name]) : null);
-  const bounds = answering[0]?.now.requests.latency_bounds_seconds ?? [];
-  const counts = [...bounds, Infinity].map((_, index) => sum(measured, (node) => node.rates.latencies[index]));
-  const [p50, p99] = [percentile(counts, bounds, 0.5), percentile(counts, bounds, 0.99)];
 
   tile("Nodes", `${answering.length} / ${all.length}`, "responding", answering.length < all.length ? "bad" : "");
   tile("Endpoints", number(endpoints.filter((one) => one.agents > 0).length), "with an agent");
   tile("Tunnels", number(tunnels), `client connections: ${number(sum(answering, (node) => node.now.connections.proxy))}`);
   drawTotals();
-
-  const time = performance.now();
-  if (!hasHistory && all.every((node) => node.history || node.problem)) drawHistory(answering, time);
-  charts.requests.add(time, [requests]);
-  charts.errors.add(time, [errors]);
-  charts.latency.add(time, [p50.value, p99.value], [p50.text, p99.text]);
-  charts.bytes.add(time, [bytesOut, bytesIn]);
+  drawCharts(all);
+  drawStart(all, endpoints);
 
   tables.nodes.set(all);
   tables.endpoints.set(endpoints);
+  tables.people.drawRows();
+  tables.tenants.drawRows();
   tables.failures.set(failures);
   tables.traffic.set(endpoints);
   tables.busiest.set(endpoints.filter((row) => row.total).sort((left, right) => right.requests - left.requests || right.total - left.total).slice(0, 5));

@@ -15,7 +15,8 @@ function withStorage(use) {
   }
 }
 
-export const session = { token: withStorage((storage) => storage.getItem(STORED_KEY)), mayChange: false };
+/** `server`: how the node is set up. Null if it is too old to say. */
+export const session = { token: withStorage((storage) => storage.getItem(STORED_KEY)), mayChange: false, server: null };
 
 export function forgetKey() {
   Object.assign(session, { token: null, mayChange: false });
@@ -34,13 +35,50 @@ export class Refusal extends Error {
   }
 }
 
-async function send(target, patience, { headers = {}, ...options } = {}) {
+/** A proxy's own login needs the cookies and the Authorization header. */
+const BESIDE_LOGIN = { header: "x-piko-authorization", credentials: "same-origin" };
+/** At admin.host, cookies could only come from users' sites. */
+const PLAIN = { header: "Authorization", credentials: "omit" };
+
+/** A relative URL would inherit the user and password of the page's own, and fetch refuses those. */
+const absolute = (target) => new URL(target, location.origin + location.pathname).href;
+
+function request(target, patience, { header, credentials }, token, { headers = {}, ...options } = {}) {
+  return fetch(absolute(target), {
+    ...options, headers: token ? { ...headers, [header]: `Bearer ${token}` } : headers,
+    credentials, cache: "no-store", redirect: "manual", signal: AbortSignal.timeout(patience),
+  });
+}
+
+async function findStyle(token) {
+  const file = await request("icon.svg", PATIENCE, BESIDE_LOGIN, null, { method: "HEAD" });
+  if (file.headers.has("x-piko-admin-host")) return PLAIN;
+  if (!token) return BESIDE_LOGIN;
+  // The admin port may be shared through a Piko tunnel, which removes x-piko-authorization.
+  for (const style of [BESIDE_LOGIN, PLAIN]) {
+    const answer = await request("../api/v1/access", PATIENCE, style, token);
+    if (answer.ok && ((await answer.json()).may_change || !token.startsWith("piko_admin"))) return style;
+    if (!answer.ok && answer.status !== 401) break;
+  }
+  return BESIDE_LOGIN;
+}
+
+/** How requests carry the current token: { token, style }. */
+let found = null;
+
+function styleFor(token) {
+  if (found?.token !== token) {
+    found = { token, style: findStyle(token) };
+    found.style.catch(() => { found = null; });
+  }
+  return found.style;
+}
+
+async function send(target, patience, options) {
+  const { token } = session;
   let answer;
   try {
-    answer = await fetch(target, {
-      ...options, headers: session.token ? { ...headers, Authorization: `Bearer ${session.token}` } : headers,
-      credentials: "omit", cache: "no-store", redirect: "error", signal: AbortSignal.timeout(patience),
-    });
+    answer = await request(target, patience, await styleFor(token), token, options);
     if (answer.ok && session.token && answer.headers.has("x-piko-admin-host")) {
       withStorage((storage) => storage.setItem(STORED_KEY, session.token));
     }
@@ -48,6 +86,7 @@ async function send(target, patience, { headers = {}, ...options } = {}) {
   } catch (error) {
     throw new Refusal(0, error.name === "TimeoutError" ? `no answer within ${patience / 1000} s` : "no connection");
   }
+  if (answer.type === "opaqueredirect") throw new Refusal(0, "a proxy redirects the request; reload the page to log in there");
   const body = await answer.json().catch(() => ({}));
   throw new Refusal(answer.status, `status ${answer.status}${body.error ? `: ${body.error}` : ""}`, body);
 }

@@ -19,7 +19,7 @@ const buttons = (close, ...others) => element("div", { className: "buttons" }, b
 function open(title, ...content) {
   dialog.replaceChildren(element("h2", { id: "dialog-title" }, title), ...content);
   if (!dialog.open) dialog.showModal();
-  dialog.querySelector("input, select, textarea, button").focus();
+  dialog.querySelector("input, select, button").focus();
 }
 
 /** `actions`: [text, function, class] each, or a false value. Only admins see them. `more`: elements below the facts. */
@@ -29,14 +29,30 @@ export function showDetails(title, facts, actions, ...more) {
   open(title, list, ...more, buttons("Close", ...actions.filter((one) => one && session.mayChange).map((one) => button(...one))));
 }
 
-function showSecret({ title, text, value }, warning) {
-  const field = element("textarea", { value, rows: 7, readOnly: true, "aria-label": title, onfocus: () => field.select() });
+/** A command or a secret, with a button that copies it. */
+export function copyBox(text, buttonClass = "") {
+  const content = element("pre", { tabIndex: 0 }, text);
   const copy = button("Copy", () => {
-    field.select();
+    getSelection().selectAllChildren(content);
     // The newer clipboard API is missing on plain HTTP.
     setText(copy, document.execCommand("copy") ? "Copied" : "Press Ctrl+C");
-  }, "primary");
-  open(title, element("p", {}, `${text} It is shown only once.`), field, element("p", { className: "bad" }, warning), buttons("Close", copy));
+  }, buttonClass);
+  copy.addEventListener("blur", () => setText(copy, "Copy"));
+  return element("div", { className: "copy" }, content, copy);
+}
+
+/** `forms`: the ways to write the secret, as { name, value, hint }. */
+function showSecret({ title, text, forms }, warning) {
+  const shown = element("div");
+  const choices = forms.map((form) => button(form.name, () => choose(form)));
+  function choose(form) {
+    choices.forEach((choice, index) => { choice.ariaPressed = String(forms[index] === form); });
+    shown.replaceChildren(copyBox(form.value, "primary"), element("small", {}, form.hint ?? ""));
+  }
+  choose(forms[0]);
+  const chooser = forms.length > 1 ? element("div", { className: "choices" }, ...choices) : "";
+  open(title, element("p", {}, `${text} It is shown only once.`), chooser, shown, element("p", { className: "bad" }, warning), buttons("Close"));
+  shown.querySelector("button").focus();
 }
 
 /** Which nodes lack a change; empty if all have it. */

@@ -1,10 +1,10 @@
 // The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, which are read only for the endpoints in sight.
 
-import { api, ask, askIfKnown, nodeLabel } from "./client.js";
+import { api, ask, askIfKnown, nodeLabel, session } from "./client.js";
 import { confirmChange, words } from "./dialog.js";
 import { drawHistory } from "./events.js";
 import { WEIGHTS, endpointKey } from "./health.js";
-import { Table, age, bytes, latency, listed, number, percent, plural, rate, setFacts, setText } from "./tables.js";
+import { Table, age, bytes, latency, listed, moment, number, percent, plural, rate, setFacts, setText, withMoments } from "./tables.js";
 import { currentView, linkTo } from "./views.js";
 
 const KEPT = 10_000;             // how long an endpoint's tunnels are shown before they are read again
@@ -100,16 +100,22 @@ const traffic = new Table($("traffic"), "Endpoints: state and traffic at all nod
 ], listOptions);
 
 const ways = new Table($("ways"), "The endpoint's ways in, with the server's guards", [
-  { name: "Way", value: (row) => addressText({ url: row.address }), kind: () => "name wide" },
-  { name: "State", value: (row) => row.state, kind: (row) => `pill ${row.state === "guarded" ? "good" : ""}` },
-  { name: "Who gets in", text: (row) => row.summary, kind: () => "cause", title: (row) => row.summary },
+  { name: "Way", value: (row) => row.place, text: addressText, kind: () => "name wide", link: webLink },
+  { name: "State", value: (row) => row.state ?? "", kind: (row) => `pill ${row.state === "guarded" ? "good" : ""}` },
+  { name: "Who gets in", text: (row) => row.summary, kind: () => "cause wide", title: (row) => row.summary },
+  {
+    name: "Certificate", text: (row) => [certificateText(row), row.error].filter(Boolean).join(": "),
+    kind: (row) => `${certificateKind(row)} ${row.error ? "cause" : ""}`,
+  },
 ], { pageSize: 10, empty: "This node does not list them." });
 
-const addresses = new Table($("addresses"), "The endpoint's addresses", [
-  { name: "Address", value: addressText, kind: () => "name wide", link: webLink },
-  { name: "Certificate", text: certificateText, kind: certificateKind },
-  { name: "Problem", text: (row) => row.error, kind: () => "cause" },
-], { pageSize: 5, empty: "No public address is known." });
+/** The tunnels know the certificates, and the addresses that only their own node has. */
+function wayRows(explained, addresses) {
+  const summary = explained.length ? "Only another node has this address. Run piko explain there." : "";
+  const rows = new Map(addresses.map((address) => [address.url, { ...address, summary }]));
+  for (const way of explained) rows.set(way.address, { ...rows.get(way.address), ...way, url: way.address });
+  return [...rows.values()].map((row, place) => ({ ...row, place }));
+}
 
 /** Older nodes don't report the service's state. */
 const tunnelState = (row) => row.going_away ? "closing" : (row.service ?? "ok") === "ok" ? "open" : `service ${row.service}`;
@@ -119,14 +125,17 @@ const tunnels = new Table($("tunnels"), "Tunnels: the agents' connections", [
   { name: "Program", value: (row) => row.agent || "–", kind: (row) => `name ${muted(!row.agent)}`, title: (row) => row.agent },
   { name: "Transport", value: (row) => row.transport },
   { name: "State", value: (row) => tunnelState(row), kind: (row) => `badge ${tunnelState(row) === "open" ? "good" : row.going_away ? "warning" : "bad"}` },
-  { name: "Open for", isFigure: true, value: (row) => row.age, text: (row) => age(row.age), title: (row) => `since ${row.since}` },
+  { name: "Open for", isFigure: true, value: (row) => row.age, text: (row) => age(row.age), title: (row) => `since ${moment(row.since)}` },
   { name: "Running", isFigure: true, value: (row) => row.running ?? 0, text: (row) => number(row.running ?? 0), title: () => "requests and connections" },
   { name: "Streams", isFigure: true, value: (row) => row.streams, text: (row) => number(row.streams) },
   { name: "From agent", isFigure: true, value: (row) => row.bytes_in, text: (row) => bytes(row.bytes_in) },
   { name: "To agent", isFigure: true, value: (row) => row.bytes_out, text: (row) => bytes(row.bytes_out) },
 ], { pageSize: 10, searched: (row) => [row.node, row.agent_addr, row.agent, row.transport], empty: "No agent is connected." });
 
-export const endpointTables = { endpoints: list, traffic, ways, addresses, tunnels };
+export const endpointTables = { endpoints: list, traffic, ways, tunnels };
+
+/** The endpoints that need attention, the worst first. */
+export const troubledEndpoints = () => list.rows.filter((row) => WEIGHTS[row.mark]).sort((left, right) => WEIGHTS[right.mark] - WEIGHTS[left.mark]);
 
 /** What the API says about the endpoint in view: { key, url, due, explanation, rule }. */
 let guarded = {};
@@ -150,32 +159,41 @@ document.addEventListener("changed", () => {
   drawEndpoint();
 });
 
-/** `shown`: the rule whose lists the form starts with. */
+/** `shown`: the rule whose lists the form starts with. It offers what the server can enforce, and what the rule already has. */
 function ruleFields(shown, tokenChoices) {
   const { key, rule } = guarded;
   const listField = (name, label, hint) => ({ name, label, hint, value: shown?.[name].join(", ") ?? "" });
   const scopes = [["yes", "leave them out"], ["", "protect them too"]];
   if (rule && !rule.without_tenant) scopes.reverse();
+  // An older node does not say what it has.
+  const has = (name) => session.server?.[name] ?? true;
+  const kind = profile({ key }).kind || "http";
+  const offersLogin = has("has_login") && kind.includes("http") || rule?.allow_email.length || rule?.allow_domain.length;
+  const offersToken = has("has_client_keys") || rule?.require_token;
   return [
     listField("allow_ip", "Addresses", "Addresses or networks, such as 203.0.113.0/24."),
-    listField("allow_email", "People", "Email addresses. Visitors must log in."),
-    listField("allow_domain", "Email domains", "Anyone who logs in with an address there."),
-    { name: "require_token", label: "Token", choices: tokenChoices },
-    ...key.includes("/") ? [] : [{ name: "without_tenant", label: "Tenants' endpoints of this name", choices: scopes }],
-  ];
+    offersLogin && listField("allow_email", "People", "Email addresses. Visitors must log in."),
+    offersLogin && listField("allow_domain", "Email domains", "Anyone who logs in with an address there."),
+    offersToken && { name: "require_token", label: "Token", choices: tokenChoices },
+    has("has_tenants") && !key.includes("/") && { name: "without_tenant", label: "Tenants' endpoints of this name", choices: scopes },
+  ].filter(Boolean);
 }
 
-const ruleSettings = (values) => ({
-  allow_ip: words(values.allow_ip), allow_email: words(values.allow_email), allow_domain: words(values.allow_domain),
-  require_token: Boolean(values.require_token), without_tenant: Boolean(values.without_tenant),
-});
+/** `key` and `rule` are those that the form was opened for. */
+function ruleSettings(values, key, rule) {
+  const usualScope = rule ? rule.without_tenant : !key.includes("/");
+  return {
+    allow_ip: words(values.allow_ip), allow_email: words(values.allow_email ?? ""), allow_domain: words(values.allow_domain ?? ""),
+    require_token: Boolean(values.require_token), without_tenant: Boolean(values.without_tenant ?? usualScope),
+  };
+}
 
 $("protect").addEventListener("click", () => {
   const { key } = guarded;
   confirmChange({
-    title: `Protect ${key}`, verb: "Protect", done: `Protected ${key}.`, fields: ruleFields(null, [["", "no change"], ["yes", "required"]]),
-    effect: () => "All nodes refuse other visitors. An existing rule keeps its guards, and its lists grow.",
-    send: (values) => api("POST", "rules", { match: key, ...ruleSettings(values) }),
+    title: `Protect ${key}`, verb: "Protect", done: `Protected ${key}.`, fields: ruleFields(null, [["", "not required"], ["yes", "required"]]),
+    effect: () => "All nodes refuse other visitors. The endpoint's other guards stay.",
+    send: (values) => api("POST", "rules", { match: key, ...ruleSettings(values, key) }),
   });
 });
 
@@ -187,7 +205,7 @@ $("change-rule").addEventListener("click", () => {
     title: `Change the rule for ${rule.match}`, verb: "Save", done: `Changed the rule for ${rule.match}.`, fields: ruleFields(rule, tokenChoices),
     effect: () => "The rule gets exactly these guards. Nobody else gets in meanwhile.",
     send(values) {
-      const settings = ruleSettings(values);
+      const settings = ruleSettings(values, rule.match, rule);
       if (settings.allow_email.length || settings.allow_domain.length) settings.provider = rule.provider;
       return api("PUT", `rules/${encodeURIComponent(rule.match)}`, settings);
     },
@@ -203,6 +221,30 @@ $("unprotect").addEventListener("click", () => {
   });
 });
 
+/** The name, with the endpoint's state, its access and the buttons that fit. */
+function drawHeading(key, row) {
+  const { explanation, rule } = guarded;
+  // Without an agent, only the server's guards are known.
+  const isGuarded = explanation?.ways?.length && explanation.ways.every((way) => way.state !== "open");
+  const access = row?.agents ? accessText(row) ?? "" : isGuarded ? "protected" : "";
+  const isProtected = access.startsWith("protected");
+  setText($("endpoint-title"), key);
+  $("endpoint-state").className = `badge ${row?.mark ?? ""}`;
+  setText($("endpoint-state").firstChild, !row ? "no node lists this endpoint" : row.state + (row.since === null ? "" : ` for ${age(row.since)}`));
+  $("endpoint-access").className = `pill ${isProtected ? "good" : ""}`;
+  $("endpoint-access").hidden = !access;
+  setText($("endpoint-access").firstChild, access);
+  $("endpoint-cause").className = `problem ${row?.mark ?? ""}`;
+  $("endpoint-cause").hidden = !row?.text;
+  setText($("endpoint-cause"), withMoments(row?.text ?? ""));
+  // An agent chooses its endpoint's name, and a rule would read a * in it as a pattern.
+  $("protect").hidden = key.includes("*") || Boolean(rule);
+  $("protect").classList.toggle("primary", !isProtected);
+  setText($("protect"), isProtected ? "Add rule" : "Protect");
+  $("change-rule").hidden = !rule;
+  $("unprotect").hidden = !rule;
+}
+
 /** Draws the view of one endpoint, if the URL names it. */
 export function drawEndpoint() {
   const { name, query } = currentView();
@@ -213,20 +255,14 @@ export function drawEndpoint() {
   const known = profile({ key });
   readGuards(key, known.addresses.find(({ url }) => /:\/\/[^:*]/.test(url))?.url);
   const { explanation, rule } = guarded;
-  // An agent chooses its endpoint's name, and a rule would read a * in it as a pattern.
-  $("protect").hidden = key.includes("*");
-  $("change-rule").hidden = !rule;
-  $("unprotect").hidden = !rule;
-  setText($("endpoint-title"), key);
-  setFacts($("endpoint-facts"), !row ? { "State": "no node lists this endpoint" } : {
-    "State": row.state + (row.since === null ? "" : ` for ${age(row.since)}`), "Cause": row.text, "Kind": known.kind, "Owner": owner(row), "Access": accessText(row),
+  drawHeading(key, row);
+  setFacts($("endpoint-facts"), !row ? {} : {
+    "Kind": known.kind, "Owner": owner(row),
     "Who gets in": explanation?.summary, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
-    "Access checked at": listed(unique(known.tunnels.map((one) => one.node)), 5),
     "Requests": `${rate(row.requests)} a second; ${number(row.total)} since the nodes started, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,
   });
   drawHistory(key);
-  ways.set(explanation?.ways ?? []);
-  addresses.set(known.addresses);
+  ways.set(wayRows(explanation?.ways ?? [], known.addresses));
   tunnels.set(known.tunnels);
 }

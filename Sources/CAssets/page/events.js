@@ -1,7 +1,7 @@
 // The list of events, and an endpoint's history with its bar of the last 30 days.
 
 import { api, nodeLabel } from "./client.js";
-import { ApiTable, Table, age, element, listed, setText } from "./tables.js";
+import { ApiTable, Table, age, element, listed, moment, setText, withMoments } from "./tables.js";
 import { linkTo } from "./views.js";
 
 const MONTH = 30 * 86_400_000;
@@ -16,7 +16,6 @@ const VERBS = {
 };
 
 const $ = (id) => document.getElementById(id);
-const moment = (time) => new Date(time).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "long" });
 const isOfEndpoint = (row) => STATES.includes(row.event) || row.event === "recovered";
 
 /** A value of the audit log in words. */
@@ -54,7 +53,7 @@ function unwatchedRow({ start, end }) {
 const time = { name: "Time", value: (row) => parseInt(row.id.slice(0, 12), 16), text: (row) => moment(row.time), isRanked: true };
 const subject = { name: "Subject", text: (row) => row.subject, kind: () => "name long", link: (row) => isOfEndpoint(row) && linkTo("endpoint", { name: row.subject }) };
 const event = { name: "Event", text: (row) => row.event, kind: (row) => `badge ${MARKS[row.event] ?? ""}` };
-const detail = { name: "Detail", text: (row) => row.event === "changed" ? sentence(row) : row.detail, kind: () => "cause wide", title: (row) => row.cause };
+const detail = { name: "Detail", text: (row) => row.event === "changed" ? sentence(row) : withMoments(row.detail), kind: () => "cause wide", title: (row) => row.cause };
 
 export const eventTables = {
   events: new ApiTable($("events"), "events", "Outages, problems and changes", [time, subject, event, detail], "Nothing has happened yet."),
@@ -87,11 +86,37 @@ function extent(events, { watched, unwatched }) {
   return { from: Math.max(Date.parse(first), now - MONTH), now };
 }
 
+/** The milliseconds in each of `STATES`. A failing endpoint is also online, but each moment counts only for the state on top. */
+function totals(known) {
+  const edges = known.flatMap(({ state, start, end }) => [{ state, time: start, step: 1 }, { state, time: end, step: -1 }]);
+  const open = STATES.map(() => 0);
+  const sums = STATES.map(() => 0);
+  let previous = 0;
+  for (const { state, time, step } of edges.sort((left, right) => left.time - right.time)) {
+    const top = open.findLastIndex((count) => count > 0);
+    if (top >= 0) sums[top] += time - previous;
+    open[STATES.indexOf(state)] += step;
+    previous = time;
+  }
+  return sums;
+}
+
+function drawLegend(known, length, missingNodes) {
+  const entry = (state, time) => element("span", { className: `badge ${MARKS[state] ?? ""}` }, element("span", {}, `${state} ${age(time / 1000)}`));
+  const sums = totals(known);
+  const entries = STATES.flatMap((state, index) => sums[index] ? [entry(state, sums[index])] : []);
+  const unknown = sums.reduce((rest, time) => rest - time, length);
+  // Events state their lengths in whole seconds, which leaves slivers.
+  if (unknown > Math.max(2000, length / 1000)) entries.push(entry("unknown", unknown));
+  if (missingNodes.length) entries.push(`no answer from ${listed(missingNodes.map(nodeLabel), 3)}`);
+  $("uptime-summary").replaceChildren(...entries);
+}
+
 function drawBar(events, page, { from, now }) {
   const gaps = page.unwatched.map(({ start, end }) => ({ state: "unwatched", start: Date.parse(start), end: Date.parse(end) }));
   const known = [...periods(events, page, now), ...gaps].map((one) => ({ ...one, start: Math.max(one.start, from) }))
     .filter(({ start, end }) => start < end);
-  setText($("uptime-start"), from ? moment(from) : "");
+  setText($("uptime-start"), moment(from));
   const groups = STATES.map((state) => known.filter((one) => one.state === state)).filter((group) => group.length);
   $("uptime").replaceChildren(...groups.flat().map(({ state, start, end }) => {
     const part = element("i", { className: MARKS[state] ?? state, title: `${state} for ${age((end - start) / 1000)} from ${moment(start)}` });
@@ -99,9 +124,7 @@ function drawBar(events, page, { from, now }) {
     part.style.width = `${(end - start) / (now - from) * 100}%`;
     return part;
   }));
-  const totals = groups.map((group) => `${group[0].state} ${age(group.reduce((sum, { start, end }) => sum + end - start, 0) / 1000)}`);
-  const missing = page.missing_nodes.length ? [`no answer from ${listed(page.missing_nodes.map(nodeLabel), 3)}`] : [];
-  setText($("uptime-summary"), [...totals, "grey is unknown", ...missing].join(" · "));
+  drawLegend(known, now - from, page.missing_nodes);
 }
 
 function clear(text) {

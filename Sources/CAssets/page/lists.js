@@ -3,7 +3,7 @@
 import { api, nodeLabel } from "./client.js";
 import { confirmChange, showDetails } from "./dialog.js";
 import { endpointKey } from "./health.js";
-import { ApiTable, Table, age, ago, day, listed, stateColumn } from "./tables.js";
+import { ApiTable, Table, age, ago, day, listed, moment, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
 
 const CLAIM_MARKS = { active: "good", held: "warning", blocked: "bad" };
@@ -61,7 +61,7 @@ export function routeTable(section) {
     { name: "Name", value: (row) => row.name, kind: () => "name long", title: (row) => row.name },
     { name: "Type", value: (row) => row.type },
     { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row), link: endpointLink },
-    { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${row.held_until}` : "" },
+    { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${moment(row.held_until)}` : "" },
     { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
   ], { searched: (row) => [row.name, endpointKey(row), row.state], empty: "There are no routes, and no agent has claimed a host or port." });
 }

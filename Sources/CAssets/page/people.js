@@ -2,6 +2,7 @@
 
 import { api, session } from "./client.js";
 import { confirmChange, showDetails, words } from "./dialog.js";
+import { troubledEndpoints } from "./endpoints.js";
 import { ApiTable, ago, day, element, listed, plural, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
 
@@ -15,6 +16,25 @@ const DAY = 86_400;
 const LIFETIME = { name: "expires_in", label: "Expires", choices: [[365 * DAY, "in a year"], [30 * DAY, "in 30 days"], [DAY, "in a day"], [0, "never"]] };
 const noteField = (row) => ({ name: "note", label: "Note", value: row.note ?? "" });
 const noteColumn = { name: "Note", value: (row) => row.note, kind: () => "note", title: (row) => row.note };
+
+/** The state of an owner. One that is online takes the colour of its worst endpoint. `owns(owner, endpoint)` finds its endpoints. */
+function ownerState(owns) {
+  const usual = stateColumn("State");
+  const troubled = (row) => row.state === "online" ? troubledEndpoints().filter((endpoint) => owns(row, endpoint)) : [];
+  return {
+    ...usual,
+    value(row) {
+      const all = troubled(row);
+      if (!all.length) return row.state;
+      return `${plural(all.filter((one) => one.state === all[0].state).length, "endpoint")} ${all[0].state}`;
+    },
+    kind: (row) => troubled(row).length ? `badge ${troubled(row)[0].mark}` : usual.kind(row),
+    title: (row) => row.problem || listed(troubled(row).map((one) => `${one.key}: ${one.text}`), 3),
+  };
+}
+
+const userState = ownerState((user, { key, tenant }) => !tenant && key.split("-")[0] === user.name);
+const tenantState = ownerState((tenant, endpoint) => endpoint.tenant === tenant.name);
 
 /** The actions that close an owner's connections. `closing` names its endpoints that are online. */
 function endings(list, row, closing, [verb, past]) {
@@ -53,12 +73,17 @@ const userSettings = ({ note, hosts, ports, reach, max_endpoints }) =>
   ({ note, hosts: words(hosts), ports: words(ports), reach: words(reach), max_endpoints: Number(max_endpoints) });
 const inviteOf = (name, invite) => ({
   title: `Invite for ${name}`,
-  text: `Send this command to ${name} privately. On macOS and Windows, it needs the Python client piko.pyz in place of piko. `
-    + "That file is in the release folder. The server's package has it in /usr/share/piko.",
-  value: invite.command,
+  text: `Send this to ${name} privately.`,
+  forms: [
+    {
+      name: "Command", value: invite.command,
+      hint: "On macOS and Windows, use the Python client piko.pyz in place of piko. It is in the release folder, and in the server package's /usr/share/piko.",
+    },
+    { name: "PIKO_LOGIN", value: invite.env, hint: "For a container or a CI job: put this line into its environment, in place of piko login." },
+  ].filter((form) => form.value),
 });
 
-function inviteUser() {
+export function inviteUser() {
   confirmChange({
     title: "Invite a user", verb: "Invite", isNew: true,
     fields: [{ name: "name", label: "Name", required: true, pattern: "[a-z0-9]{1,32}", hint: "Lower-case letters and digits." }, ...userFields({}), LIFETIME],
@@ -93,7 +118,7 @@ const lastSeen = (user) => user.online.length ? "now" : ago(user.last_seen);
 function showUser(user) {
   const closing = user.online.length ? `${plural(user.online.length, "endpoint")} (${listed(user.online, 10)})` : "";
   showDetails(user.name, {
-    "State": user.state, "Problem": user.problem, "Note": user.note, "Online": listed(user.online, 50), "May serve": user.endpoints.join(", "),
+    "State": userState.value(user), "Problem": userState.title(user), "Note": user.note, "Online": listed(user.online, 50), "May serve": user.endpoints.join(", "),
     "Hosts": user.hosts.join(", "), "Ports": user.ports.join(", "), "Reach": user.reach.join(", "), "Last seen": lastSeen(user),
     ...Object.fromEntries(VISITOR_LIMITS.map(([name, label]) => [label, user[name] && `at most ${user[name]}`])),
     "Invited": day(user.created), "Expires": day(user.expires) || "never",
@@ -104,7 +129,7 @@ export function userTable() {
   $("invite").addEventListener("click", inviteUser);
   return new ApiTable($("people"), "users", "Invited users", [
     { name: "Name", value: (row) => row.name, kind: () => "name", open: showUser },
-    stateColumn("State"),
+    userState,
     { name: "Online", value: (row) => listed(row.online, 2), kind: () => "name wide", link: (row) => row.online.length && linkTo("endpoints", { search: row.name }) },
     { name: "Hosts and ports", value: (row) => listed([...row.hosts, ...row.ports], 2), kind: () => "name minor" },
     { name: "Reach", value: (row) => listed(row.reach, 2), kind: () => "name minor" },
@@ -149,7 +174,7 @@ function makeToken(tenant) {
       { name: "sub", label: "Holder", hint: "A person, site or program, such as berlin." }, LIFETIME,
     ],
     send: ({ role, sub, expires_in }) => update("POST", "tenants", tenant, { role, ...sub && { sub }, expires_in: Number(expires_in) }, "/tokens"),
-    secret: ({ token, role, jti }) => ({ title: `Token for ${tenant.name}`, text: `This ${role} token has the jti ${jti}.`, value: token }),
+    secret: ({ token, role, jti }) => ({ title: `Token for ${tenant.name}`, text: `This ${role} token has the jti ${jti}.`, forms: [{ value: token }] }),
   });
 }
 
@@ -192,7 +217,7 @@ async function tokenList(tenant) {
 async function showTenant(tenant) {
   const closing = tenant.endpoints_online ? plural(tenant.endpoints_online, "endpoint") : "";
   showDetails(tenant.name, {
-    "State": tenant.state, "Problem": tenant.problem, "Note": tenant.note, "Online": closing, "Domains": tenant.domains.join(", "),
+    "State": tenantState.value(tenant), "Problem": tenantState.title(tenant), "Note": tenant.note, "Online": closing, "Domains": tenant.domains.join(", "),
     "Added": tenant.read_only ? "by a file; change it there, or adopt it with piko tenants put" : day(tenant.created),
   }, tenant.read_only ? [] : [
     ["Change", () => changeTenant(tenant)], ["New token", () => makeToken(tenant)], ...endings("tenants", tenant, closing, ["Remove", "Removed"]),
@@ -203,7 +228,7 @@ export function tenantTable() {
   $("add-tenant").addEventListener("click", addTenant);
   return new ApiTable($("tenants"), "tenants", "Tenants", [
     { name: "Name", value: (row) => row.name, kind: () => "name", open: showTenant },
-    stateColumn("State"),
+    tenantState,
     { name: "Online", value: (row) => row.endpoints_online ? plural(row.endpoints_online, "endpoint") : "", link: (row) => row.endpoints_online && linkTo("endpoints", { search: `${row.name}/` }) },
     { name: "Domains", value: (row) => listed(row.domains, 2), kind: () => "name wide minor" },
     { name: "Added", value: (row) => row.read_only ? "by a file" : day(row.created), kind: () => "minor" },

@@ -88,6 +88,17 @@ export function age(seconds) {
 
 export const ago = (time) => time ? `${age((Date.now() - Date.parse(time)) / 1000)} ago` : "never";
 export const day = (time) => time ? new Date(time).toLocaleDateString("en-GB", { dateStyle: "medium" }) : "";
+
+/** A point in time, in the reader's zone. Today's date is left out. */
+export function moment(time) {
+  if (!time) return "";
+  const clock = new Date(time).toLocaleTimeString("en-GB", { timeStyle: "long" });
+  return day(time) === day(Date.now()) ? clock : `${day(time)}, ${clock}`;
+}
+
+/** A node's text, with its timestamps written like the page's own. */
+export const withMoments = (text) => text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => Date.parse(time) ? moment(time) : time);
+
 export const plural = (amount, noun) => `${number(amount)} ${noun}${amount === 1 ? "" : "s"}`;
 export const listed = (list, most) => list.slice(0, most).join(", ") + (list.length > most ? ` and ${number(list.length - most)} more` : "");
 
@@ -294,9 +305,6 @@ export class Chart {
 
   /** Adds what was measured: a number a line, null where there is none. `texts`: the values as text, where they are to be other. */
   add(time, values, texts = []) {
-    // The first reading has no rates yet. It must not leave a gap after the history.
-    if (!this.hasBegun) this.points = this.points.filter((point) => point.values.some((value) => value !== null));
-    this.hasBegun ||= values.some((value) => value !== null);
     this.points.push({ time, values });
     while (this.points[0].time < time - SPAN_MOST) this.points.shift();
     this.texts = texts;

@@ -5,6 +5,7 @@ import PikoDocuments
 import PikoHelpers
 import PikoJSON
 import PikoReactor
+import PikoServerSettings
 import PikoWire
 
 enum AdminKeyCommands {
@@ -66,7 +67,7 @@ enum AdminKeyCommands {
             lines.append("In a container, a published port does not reach this address.")
             lines.append("Start the server with --admin.bind-addr :\(address.port), and publish 127.0.0.1:\(address.port).")
         }
-        return lines + ["For a link that works from anywhere, set admin.host (docs/admin-host.md)."]
+        return lines + ["For a link that works from anywhere, set admin.host (docs/admin-host.md).", AdminHost.proxyAdvice + "."]
     }
 
     private static func forwardingCommand(to address: AdminAddress, domain: String) -> String {

@@ -7,6 +7,8 @@ import PikoText
 /// The setting, and its checks.
 package enum AdminHost {
     package static let key = "admin.host"
+    package static let proxyAdvice =
+        "Behind a proxy that terminates TLS, set admin.auth instead, and route a host to the admin port (docs/admin-proxy.md)"
 
     static let setting = Setting<ServerConfig>(
         key, \.adminHostText, placeholder: "HOST", check: check,
@@ -31,7 +33,7 @@ package enum AdminHost {
         if config.adminHost.isEmpty { return [] }
         var found: [String] = []
         if !config.proxy.tls.isEnabled {
-            found.append("needs TLS at the proxy port; set proxy.tls or acme, or behind a gateway that ends TLS, use the admin port")
+            found.append("needs TLS at the proxy port; set proxy.tls or acme. \(proxyAdvice)")
         }
         if !config.admin.tls.clientAuthorities.isEmpty {
             found.append("would bypass the client certificates of admin.tls.client_cas; remove one of the two settings")

@@ -9,7 +9,7 @@ import PikoMemory
 
 /// A file of the page.
 enum AdminPage: Int32, CaseIterable {
-    case index, app, lists, health, tables, client, views, dialog, endpoints, people, events, style, icon
+    case index, app, lists, health, tables, client, views, dialog, endpoints, people, events, start, style, icon
 
     /// Where the page is; what comes to `folder` without its slash is sent there.
     static let folder = "/ui/"
@@ -17,7 +17,7 @@ enum AdminPage: Int32, CaseIterable {
     private var name: String {
         switch self {
         case .index: ""
-        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events: "\(self).js"
+        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events, .start: "\(self).js"
         case .style: "style.css"
         case .icon: "icon.svg"
         }
@@ -36,6 +36,7 @@ enum AdminPage: Int32, CaseIterable {
         case .endpoints: CASSETS_ENDPOINTS_JS
         case .people: CASSETS_PEOPLE_JS
         case .events: CASSETS_EVENTS_JS
+        case .start: CASSETS_START_JS
         case .style: CASSETS_STYLE_CSS
         case .icon: CASSETS_ICON_SVG
         }
@@ -50,7 +51,7 @@ enum AdminPage: Int32, CaseIterable {
     var contentType: StaticString {
         switch self {
         case .index: "text/html; charset=utf-8"
-        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events: "text/javascript; charset=utf-8"
+        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events, .start: "text/javascript; charset=utf-8"
         case .style: "text/css; charset=utf-8"
         case .icon: "image/svg+xml"
         }

@@ -1,0 +1,86 @@
+// The first steps. The overview shows them in place of its figures until the cluster has had an agent.
+
+import { session } from "./client.js";
+import { copyBox } from "./dialog.js";
+import { inviteUser } from "./people.js";
+import { element, setText } from "./tables.js";
+import { linkTo } from "./views.js";
+
+const $ = (id) => document.getElementById(id);
+const code = (text) => element("code", {}, text);
+
+/** What the steps in view were made from. Empty if this tab has shown none. */
+let shownFor = "";
+
+const step = (title, sentence, ...more) => element("li", {}, element("h3", {}, title), element("p", {}, ...sentence), ...more);
+
+function shareStep(place, command) {
+  const sentence = [`${place} For a running service, give its port in place of the folder.`];
+  return step("Share a folder", sentence, copyBox(`mkdir -p piko-hello\necho Hello > piko-hello/index.html\n${command}`));
+}
+
+function stepsWithDomain() {
+  const invite = session.mayChange
+    ? step("Invite a user", ["Start with yourself. Each user gets their own addresses under ", code(session.server.domain), "."],
+      element("button", { type: "button", className: "primary", onclick: inviteUser }, "Invite a user"))
+    : step("Invite a user", ["Run this on the server. To invite from this page, open the link that ", code("piko server page"), " prints."],
+      copyBox("piko users invite ada"));
+  return [
+    invite,
+    step("Log in", ["The invite is a ", code("piko login"), " command. Run it on the machine that has the service."]),
+    shareStep("Run this there too. It prints the public URL.", "piko http ./piko-hello"),
+  ];
+}
+
+function stepsWithoutDomain() {
+  const { upstream_url: url, has_tenants: hasTenants, has_fleet: hasFleet, has_agent_keys: hasKeys } = session.server;
+  const place = url.startsWith("https")
+    ? "The URL's host must be a name in the server's certificate."
+    : "Run this on the server, or put the server's address into the URL.";
+  const share = `piko http web ./piko-hello --connect.url ${url.includes("[") ? `'${url}'` : url}`;
+  // Such a server may admit only tenants and devices.
+  if (hasTenants || hasFleet && !hasKeys) {
+    return [
+      step("Make a token", ["Run this on the server. It adds a tenant called demo."],
+        copyBox("piko tenants put demo\nTOKEN=$(piko tenants token demo)")),
+      shareStep(place, `${share} --connect.tenant-id demo --connect.token "$TOKEN"`),
+    ];
+  }
+  if (!hasKeys) return [shareStep(place, share)];
+  return [
+    step("Make a token", ["Replace ", code("KEY_FILE"), " with the file that holds the signing key for ", code("upstream.auth"), "."],
+      copyBox("TOKEN=$(piko token create --key-file KEY_FILE --endpoint web)")),
+    shareStep(place, `${share} --connect.token "$TOKEN"`),
+  ];
+}
+
+function visitStep({ key, tenant }) {
+  const { domain, proxy_url: url, has_client_keys: hasKeys } = session.server;
+  const link = element("a", { href: linkTo("endpoint", { name: key }) }, key);
+  const sentence = ["Open ", link, " to see its addresses and who gets in."];
+  // An agent chooses the name, so only a plain one goes into a command.
+  if (domain || hasKeys || tenant || !/^[\w.-]+$/.test(key)) return step("Visit it", sentence);
+  const command = `curl -H 'x-piko-endpoint: ${key}' '${url}'`;
+  return step("Visit it", [...sentence, " Or send a request from the server:"], copyBox(command));
+}
+
+/** `endpoints`: the rows of the list. A tab that has shown the steps goes on until the first request. */
+export function drawStart(nodes, endpoints) {
+  const first = endpoints.find((row) => row.agents);
+  // A node that is too old to say, or has never answered, may have had one.
+  const isEmpty = !first && Boolean(session.server) && nodes.every((node) => node.hasHadAgent === false);
+  const awaitsVisit = Boolean(shownFor && first && session.server) && !endpoints.some((row) => row.agents && row.total);
+  $("figures").hidden = isEmpty;
+  $("start").hidden = !isEmpty && !awaitsVisit;
+  if ($("start").hidden) return;
+
+  // Behind a load balancer the nodes take turns, and their addresses differ. New steps would take the reader's selection away.
+  const state = JSON.stringify([{ ...session.server, proxy_url: "", upstream_url: "" }, session.mayChange, first?.key]);
+  if (state === shownFor) return;
+  shownFor = state;
+  setText($("start-title"), isEmpty ? "Serve your first endpoint" : "Your first endpoint is online");
+  $("start-waiting").hidden = !isEmpty;
+  $("start-domain").hidden = Boolean(session.server.domain);
+  if (awaitsVisit) $("steps").replaceChildren(visitStep(first));
+  else $("steps").replaceChildren(...session.server.domain ? stepsWithDomain() : stepsWithoutDomain());
+}
