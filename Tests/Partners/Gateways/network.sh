@@ -15,11 +15,12 @@ cp docs/examples/gateways/nginx.conf /etc/nginx/conf.d/piko.conf
 } >/run/nginx.conf
 ulimit -n 16384
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=gateway -keyout /run/gateway.key -out /run/gateway.crt \
-    -addext 'subjectAltName=DNS:piko.example.com,DNS:*.piko.example.com' 2>/dev/null
+    -addext 'subjectAltName=DNS:piko.example.com,DNS:*.piko.example.com,DNS:www.example.com' 2>/dev/null
 cat /run/gateway.crt /run/gateway.key >/etc/ssl/private/piko.pem
 {
     echo 127.0.0.1 localhost
-    echo 203.0.113.1 {,forward.,ada-web.,ada-grpc.,ada-upload.,ada-headers.,ada-events.,ada-cookies.,ada-metadata.,nobody.}piko.example.com
+    echo 203.0.113.1 {,forward.,ada.,ada-web.,ada-grpc.,ada-upload.,ada-headers.,ada-events.,ada-cookies.,ada-metadata.,nobody.}piko.example.com
+    echo 203.0.113.1 www.example.com
 } >/run/hosts
 mount --bind /run/hosts /etc/hosts
 

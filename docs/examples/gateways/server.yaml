@@ -1,8 +1,8 @@
-# Each node behind a gateway that ends TLS.
+# Each node behind a reverse proxy that terminates TLS.
 server:
   domain: piko.example.com
-trusted_proxies: [10.0.0.100]    # the gateway
-shutdown_delay: 10s              # time for the gateway to notice that this node stops
+trusted_proxies: [10.0.0.100]    # the proxy
+shutdown_delay: 10s              # time for the proxy to notice that this node stops
 proxy:
   bind_addr: ":8000"
   public_url: https://*.piko.example.com

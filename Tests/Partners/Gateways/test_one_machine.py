@@ -1,0 +1,88 @@
+"""The recipe of docs/gateways.md for a machine whose port 443 is taken: piko server runs behind Caddy or nginx, beside another site."""
+
+import re
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+from gateway_site import AUTHORITY, DOMAIN, EXAMPLES, PATIENCE, GatewaySite
+
+from peer.http1 import Connection, wait_until
+from programs import BIN, ROOT, address_of
+from support.domain import own_certificate, piko, succeeds
+
+pytestmark = pytest.mark.skipif(not AUTHORITY, reason="script/check gateways builds the network")
+RECIPE = (ROOT / "docs/gateways.md").read_text().split("## One machine")[1]
+VISITOR = "10.0.0.100"
+OTHER_SITE = "www.example.com"
+CADDY_SITE = """{
+    local_certs
+    skip_install_trust
+}
+www.example.com {
+    respond "the other site"
+}
+"""
+NGINX_SITE = """server {
+    listen 443 ssl;
+    server_name www.example.com;
+    ssl_certificate /etc/ssl/private/piko.pem;
+    ssl_certificate_key /etc/ssl/private/piko.pem;
+    return 200 "the other site";
+}
+"""
+
+
+def block(language):
+    return re.search(f"```{language}\n(.*?)```", RECIPE, re.S)[1].replace("\\\n", " ")
+
+
+def prepare_caddy(site):
+    """Configures the other site. Returns the CA, and the file and text that add Piko."""
+    file = site.files / "Caddyfile"
+    file.write_text(CADDY_SITE)
+    authority = site.folder / ".local/share/caddy/pki/authorities/local/root.crt"
+    return authority, file, CADDY_SITE + (EXAMPLES / "one-machine.Caddyfile").read_text()
+
+
+def prepare_nginx(site):
+    file = Path("/etc/nginx/conf.d/piko.conf")
+    example = file.read_text()
+    site.callback(file.write_text, example)
+    file.write_text(NGINX_SITE)
+    return AUTHORITY, file, re.sub(r"(?m)(^upstream .*\n)+", block("nginx"), example) + NGINX_SITE
+
+
+@pytest.mark.parametrize("name", ["caddy", "nginx"])
+def test_piko_runs_beside_another_site(tmp_path, name):
+    with GatewaySite(tmp_path) as site:
+        authority, file, text = {"caddy": prepare_caddy, "nginx": prepare_nginx}[name](site)
+
+        def visit(host):
+            words = ["curl", "--cacert", authority, "--interface", VISITOR, "-H", "X-Forwarded-For: 192.0.2.9", f"https://{host}"]
+            return subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE).stdout
+
+        site.name = name
+        site.gateway = site.run_gateway()
+        wait_until(lambda: visit(OTHER_SITE) == "the other site", PATIENCE, site.gateway.tail)
+        local = ["--server.state-dir", tmp_path / "state", *site.control(1)]
+        assert "docs/gateways.md#one-machine" in piko("server", "--domain", DOMAIN, *own_certificate(), *local).stderr
+
+        site.start(BIN / "piko", *shlex.split(block("sh"))[1:], *local).wait_log("server ready", PATIENCE)
+        file.write_text(text)
+        site.reload_gateway()
+        login = succeeds("users", "invite", "ada", *site.control(1)).split()[1:]
+        wait_until(lambda: site.laptop.run(*login, "--ca", authority).returncode == 0, 60, site.gateway.tail, every=1, slowest=1)
+
+        site.start(BIN / "piko-demo-service", "--listen", "127.0.0.1:3000")
+        agent = site.laptop.share("http", "ada", 3000)
+        assert agent.wait_log("public address")["url"] == f"https://ada.{DOMAIN}"
+        wait_until(lambda: "demo service" in visit(f"ada.{DOMAIN}"), PATIENCE, agent.tail)
+        assert f"x-forwarded-for: {VISITOR}" in visit(f"ada.{DOMAIN}")
+        assert visit(OTHER_SITE) == "the other site"
+
+        site.laptop.share("tcp", "ada-db", 3000)
+        forward = site.laptop.start("connect", "ada-db", "127.0.0.1:0")
+        with Connection(address_of(forward.wait_log("listening")["addr"])) as client:
+            assert client.request(host="localhost").status == 200
