@@ -109,6 +109,7 @@ def test_stalled_downloads_from_an_http2_service_fit_too(new_node, backend, tmp_
         assert not agent.logged("memory is short")
 
 
+@pytest.mark.soak
 @abilities.NAMESPACES.needed
 def test_a_larger_agent_bounds_its_buffers_too(new_node, backend):
     """Each download is fast at first, which makes the kernel enlarge its buffers."""
@@ -124,7 +125,7 @@ def test_a_larger_agent_bounds_its_buffers_too(new_node, backend):
                 assert len(body.read(3 << 20)) == 3 << 20
         held = charged_bytes(agent.pid)
         print(f"{count} stalled downloads took {held >> 20} MiB")
-        assert held < limit * 0.7 or is_sanitized()
+        assert held < limit / 2 or is_sanitized()
         assert not agent.logged("memory is short")
 
 
