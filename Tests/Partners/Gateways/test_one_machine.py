@@ -51,7 +51,7 @@ def prepare_nginx(site):
     example = file.read_text()
     site.callback(file.write_text, example)
     file.write_text(NGINX_SITE)
-    return AUTHORITY, file, re.sub(r"(?m)(^upstream .*\n)+", block("nginx"), example) + NGINX_SITE
+    return AUTHORITY, file, re.sub(r"(?m)(^upstream .*\n)+", block("text"), example) + NGINX_SITE
 
 
 @pytest.mark.parametrize("name", ["caddy", "nginx"])
