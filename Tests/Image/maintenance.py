@@ -9,8 +9,8 @@ from engine import Failure, run, wait_until
 from machine import DOMAIN, EXAMPLES, GREETING, IMAGE, block
 from report import expect
 
-# The manual says "about 10 s".
-OUTAGE_MAX = 12
+# An agent on another machine tries again about 7 s and 12 s after the server has begun to stop.
+OUTAGE_MAX = 13
 VISITOR_IPV6 = "2001:db8::1"
 SERVER_IPV6 = "2001:db8::2"
 
