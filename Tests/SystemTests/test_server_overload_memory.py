@@ -1,0 +1,370 @@
+"""As slow transfers fill a node's memory budget, it holds requests back, cuts stalled transfers, and refuses their visitors."""
+
+# ruff: noqa: F811
+
+import contextlib
+import shutil
+import signal
+import socket
+import time
+
+import pytest
+
+import abilities
+from peer.http1 import Connection, request, wait_until
+from peer.http2 import CANCEL, DATA, RESET, WINDOW, frame, head, message
+from programs import HEAVY, SLOW, Program, kill, metric, resident_bytes
+from support.admin import metrics
+from support.grpc_calls import call, tool  # noqa: F401
+from support.overload import (  # noqa: F401
+    BUSY, CALM, PATIENCE, browser, counted, is_served, overloaded, plain_request, share, stack, told_memory, visitor, wait_counted,
+    wait_overloaded, wait_recovered,
+)
+from support.own_faults import Silent, wait_route
+from support.ports import free_port
+from support.reload import changed
+from support.services import demo  # noqa: F401
+from support.tcp_ports import entry, ports
+
+pytestmark = abilities.NAMESPACES.needed
+
+HAPROXY = shutil.which("haproxy") or "/usr/sbin/haproxy"
+LIMIT = 64 << 20
+BUDGET = LIMIT // 2
+PHOTO_BYTES = 400_000
+PHOTO, VIDEO = f"/bytes/{PHOTO_BYTES}", f"/bytes/{1 << 40}"
+
+
+@pytest.fixture
+def transport():
+    """A stalled stream of a session holds about one window, so a test can fill the budget in small steps."""
+    return "mux"
+
+
+@pytest.fixture
+def start(clusters):
+    def make(*flags, limit=LIMIT, timeout="5m", **options):
+        times = ["--proxy.timeout", timeout, "--proxy.http.write-timeout", "5m", "--proxy.http.read-timeout", "5m"]
+        return clusters.node(arguments=[*times, *flags], command=told_memory(limit), **options)
+
+    return make
+
+
+def buffered(node):
+    return metric(node, "piko_buffered_bytes")
+
+
+def wait_empty(node):
+    wait_until(lambda: buffered(node) < 1 << 20, PATIENCE, "empty buffers", every=0.2)
+
+
+def download(stack, address, host=BUSY, target=VIDEO, *lines):
+    """A client that reads only the response's head, and that head."""
+    client = stack.enter_context(Connection(address, PATIENCE, receive_buffer=16_384))
+    client.send(plain_request(host, target, *lines))
+    return client, client.read_response(on_head=lambda _: "stop")
+
+
+def skip_bytes(client, count):
+    while count > 0:
+        piece = client.read()
+        assert piece, "the transfer was cut"
+        count -= len(piece)
+
+
+def fill(stack, node, size=BUDGET * 0.52):
+    """Stalls downloads of BUSY. By default, memory is then short, but nothing is cut or refused."""
+    while buffered(node) < size:
+        assert download(stack, node.proxy)[1].status == 200
+
+
+def assert_unharmed(node):
+    assert counted(node, "transfers_cut") == counted(node, "requests_refused") == 0
+
+
+def assert_refusal(answer):
+    assert (answer.status, answer.get("x-piko-cause")) == (503, "overloaded")
+    assert int(answer.get("retry-after")) > 0
+
+
+def assert_photos(client, streams):
+    assert {(photo.status, len(photo.body)) for photo in map(client.outcome, streams)} == {(200, PHOTO_BYTES)}
+
+
+# Free memory
+
+
+def test_a_paused_video_and_a_saturating_transfer_are_no_overload(start, share, stack):
+    node = start(tls=True)
+    share(node, BUSY)
+    assert metric(node, "piko_buffer_budget_bytes") == BUDGET
+    paused, _ = download(stack, node.proxy)
+    start_time = time.monotonic()
+    with Connection(node.proxy, PATIENCE) as fast:
+        fast.send(plain_request(BUSY, VIDEO))
+        # An overload is reported after 3 s.
+        while time.monotonic() - start_time < 3.5:
+            skip_bytes(fast, 1 << 20)
+    # A transfer is stalled after 5 s, and a quiet worker looks every 5 s.
+    time.sleep(max(0, start_time + 11 - time.monotonic()))
+    assert not overloaded(node)
+    skip_bytes(paused, 4 << 20)
+    assert {value for name, value in metrics(node).items() if name.startswith("piko_overload_")} == {0}
+
+
+def test_100_grpc_calls_run_at_once(start, real_agent, tool, stack):
+    node = start()
+    real_agent(node.upstream, "http", "busy", tool("serve", "grpclib").port, "--access-log.disable")
+    client = stack.enter_context(browser(node))
+    calls = [client.begin(call(BUSY, "stream_stream"), message(b"hello"), end=False) for _ in range(100)]
+    client.until(lambda: all(client.streams[number].body == message(b"hello") for number in calls))
+    assert counted(node, "requests_held") == 0
+
+
+def test_http2_requests_to_a_hanging_service_hold_no_neighbour_back(start, tunnel, stack):
+    node = start(limit=512 << 20)
+    hanging, calm = Silent(), Silent()
+    tunnel(node, hanging, "busy")
+    tunnel(node, calm, "calm")
+    for _ in range(6):
+        client = stack.enter_context(browser(node))
+        for _ in range(100):
+            client.begin(head(BUSY))
+        client.ping()
+    wait_until(lambda: hanging.requests + counted(node, "requests_held") >= 600, PATIENCE, "all requests have started or are held")
+    before = counted(node, "requests_held")
+    neighbour = stack.enter_context(browser(node))
+    for _ in range(10):
+        neighbour.begin(head(CALM))
+    wait_until(lambda: calm.requests == 10, PATIENCE, "the neighbour's requests")
+    assert counted(node, "requests_held") == before
+
+
+# Waiting
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_slow_browsers_wait_for_memory_and_lose_no_file(start, share, nodes, stack):
+    key = ["--cluster.gossip.secret-keys", "the key of the overloaded cluster"]
+    node = holder = start(*key, tls=True, workers=2)
+    share(holder, BUSY)
+    if nodes == 2:
+        node = start(*key, tls=True, workers=2, join=[holder])
+        wait_route(node, holder, "busy")
+    browsers = [stack.enter_context(browser(node)) for _ in range(3)]
+    for client in browsers:
+        streams = [client.begin(head(BUSY, PHOTO)) for _ in range(50)]
+    assert "memory" in wait_overloaded(node)
+    assert counted(node, "requests_held") > 0 and buffered(node) < BUDGET
+    for client in browsers:
+        assert_photos(client, streams)
+    assert_unharmed(node)
+    assert_unharmed(holder)
+
+
+def test_a_finished_download_frees_its_place_at_once(start, share, stack):
+    node = start()
+    share(node, BUSY)
+    fill(stack, node)
+    # An idle stream is swept away after 10 s, which would free its place too.
+    client = stack.enter_context(browser(node, timeout=8 * SLOW))
+    streams = [client.begin(head(BUSY, PHOTO)) for _ in range(20)]
+    while not all(client.streams[number].ended for number in streams):
+        client.read()
+        assert not client.closed and not client.seen(RESET)
+        time.sleep(0.002)
+    assert_photos(client, streams)
+
+
+def test_short_memory_spares_small_requests_event_streams_and_long_polls(start, share, stack):
+    node = start()
+    share(node, BUSY)
+    fill(stack, node)
+    assert is_served(node, BUSY)
+    client = stack.enter_context(browser(node, window=65_535))
+    events = [client.begin(head(BUSY, "/events", fields=[("accept", "text/event-stream")])) for _ in range(10)]
+    events += [client.begin(head(BUSY, "/events")) for _ in range(2)]
+    for target in ("/slow/600000", "/slow/600000", VIDEO):
+        client.begin(head(BUSY, target))
+    small = [client.begin(head(BUSY, "/echo", "POST"), b"small") for _ in range(20)]
+    deadline = time.monotonic() + PATIENCE
+    client.until(lambda: all(client.streams[number].body for number in events + small) or time.monotonic() > deadline)
+    assert {client.streams[number].status for number in events} == {200}
+    assert {client.streams[number].body for number in small} == {b"small"}
+    assert_unharmed(node)
+
+
+def test_a_held_request_gets_503_when_nothing_ahead_of_it_moves(start, share, stack):
+    node = start(timeout=f"{5 * SLOW:g}s")
+    share(node, BUSY)
+    fill(stack, node)
+    client = stack.enter_context(browser(node, window=1_000))
+    streams = [client.begin(head(BUSY, VIDEO)) for _ in range(20)]
+    assert_refusal(client.outcome(streams[-1]))
+    client.send(*(frame(RESET, stream=number, payload=CANCEL) for number in streams[:-1]))
+    assert client.request(head(BUSY, "/bytes/10")).status == 200
+
+
+def test_upload_windows_grow_only_with_free_memory(start, share, stack):
+    node = start()
+    share(node, BUSY)
+
+    def window_grows():
+        with browser(node) as client:
+            number = client.begin(head(BUSY, "/echo", "POST"), end=False)
+            for sent in range(16_384, 200_000, 16_384):
+                client.send(frame(DATA, 0, number, bytes(16_384)))
+                client.until(lambda: len(client.streams[number].body) == sent)
+            return sum(one.window_increment for one in client.seen(WINDOW) if one.stream_id == number) > sent
+
+    assert window_grows()
+    fill(stack, node)
+    assert not window_grows()
+    stack.close()
+    wait_empty(node)
+    assert window_grows()
+
+
+@abilities.PROGRAMS["haproxy"].needed
+@pytest.mark.parametrize("trusted", ["127.0.0.1", "none"])
+def test_two_owners_share_one_http2_connection_of_haproxy(start, share, tmp_path, trusted, stack):
+    node = start("--trusted-proxies", trusted)
+    share(node, BUSY, CALM)
+    fill(stack, node, BUDGET * 0.3)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = listener.getsockname()
+        lines = ["global", "nbthread 1", f"maxconn {100 + listener.fileno()}", "listen clients", "mode http", "http-reuse always"]
+        lines += ["timeout connect 5m", "timeout client 5m", "timeout server 5m"]
+        lines += [f"bind fd@{listener.fileno()}", f"server piko 127.0.0.1:{node.proxy[1]} proto h2"]
+        (tmp_path / "haproxy.cfg").write_text("\n".join(lines) + "\n")
+        stack.callback(Program([HAPROXY, "-db", "-f", tmp_path / "haproxy.cfg"], inherits=[listener.fileno()]).kill)
+    assert request(address, host=CALM, timeout=PATIENCE).status == 200
+    # These reserve memory. Stalled downloads could block the shared connection inside haproxy.
+    for _ in range(60):
+        stack.enter_context(visitor(address, plain_request(BUSY, "/slow/600000")))
+    wait_until(lambda: metric(node, "piko_http2_streams_total") == 61, PATIENCE, "the requests")
+    assert len(request(address, target=PHOTO, host=CALM, timeout=15 * SLOW).body) == PHOTO_BYTES
+    assert metric(node, "piko_http2_connections_total") == 1
+    assert trusted == "none" or counted(node, "requests_held") == 0
+    assert_unharmed(node)
+
+
+# Cutting and refusing
+
+
+def test_the_heaviest_endpoint_is_refused_and_cut_and_the_operator_is_told(start, share, stack):
+    node = start()
+    share(node, BUSY, CALM)
+    paused, _ = download(stack, node.proxy, CALM)
+
+    def refusal():
+        _, answer = download(stack, node.proxy)
+        return answer.status != 200 and answer
+
+    assert_refusal(wait_until(refusal, PATIENCE, "a refusal", slowest=0.01))
+    with Connection(node.proxy, PATIENCE, source="127.0.0.2") as newcomer:
+        assert newcomer.request(host=BUSY).status == 200
+    assert is_served(node, CALM)
+    text = wait_until(lambda: refusal() and overloaded(node), PATIENCE, "the problem", every=0.05)
+    assert "64 MiB" in text and "CPU" not in text
+    assert metric(node, "piko_problems", problem="overloaded") == 1
+    node.wait_log("has a problem", problem="overloaded")
+    node.wait_log("^request$", cause="overloaded", level="warn", outcome="gateway")
+    assert metric(node, "piko_failures_total", cause="overloaded") > 0
+    assert counted(node, "requests_refused") > 0 and counted(node, "seconds", resource="memory") > 0
+
+    wait_counted(node, "transfers_cut")
+    node.wait_log("^request$", cause="overloaded", transport="mux")
+    skip_bytes(paused, 4 << 20)
+    stack.close()
+    wait_recovered(node)
+    assert is_served(node, BUSY)
+
+
+def push(client):
+    """Sends what the socket takes at once."""
+    client.socket.setblocking(False)
+    with contextlib.suppress(OSError):
+        client.socket.send(bytes(1 << 20))
+
+
+@pytest.mark.parametrize("transport", ["mux", "direct"])
+@pytest.mark.parametrize("kind", ["downloads", "uploads", "tcp"])
+def test_stalled_transfers_stay_within_the_budget(start, share, real_agent, demo, kind, stack):
+    port = free_port()
+    node = start(workers=2, limit=LIMIT // 2, config=ports(entry(port, endpoint_id="raw")))
+    agent = share(node, CALM)
+    if kind == "uploads":
+        deaf = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=1_000))
+        stack.callback(real_agent(node.upstream, "http", "busy", deaf.getsockname()[1], "--timeout", "5m").kill)
+    else:
+        stack.callback(real_agent(node.upstream, *(("tcp", "raw") if kind == "tcp" else ("http", "busy")), demo[0]).kill)
+    paused, _ = download(stack, node.proxy, CALM, PHOTO)
+    address = ("127.0.0.1", port) if kind == "tcp" else node.proxy
+    upload = f"POST / HTTP/1.1\r\nHost: {BUSY}\r\nContent-Length: {1 << 40}\r\n\r\n"
+    clients = []
+
+    def add_until_cut():
+        if len(clients) < 200:
+            with contextlib.suppress(ConnectionError):
+                clients.append(stack.enter_context(visitor(address, upload if kind == "uploads" else plain_request(BUSY, VIDEO))))
+        if kind == "uploads":
+            for client in clients:
+                push(client)
+        return counted(node, "transfers_cut")
+
+    wait_until(add_until_cut, PATIENCE, lambda: f"a cut, with {buffered(node)} bytes buffered")
+    wait_until(lambda: buffered(node) <= BUDGET // 2, PATIENCE, "the buffers are within the budget")
+    assert is_served(node, CALM)
+    skip_bytes(paused, PHOTO_BYTES)
+    assert len(agent.logged("^connected$")) == 1
+    stack.close()
+    wait_empty(node)
+
+
+def test_unread_responses_of_closed_connections_cost_no_neighbour(start, share, stack):
+    node = start(limit=LIMIT // 4)
+    share(node, BUSY, CALM)
+    paused, _ = download(stack, node.proxy, CALM)
+    # Many of these responses are larger than the kernel's buffer, but arrive whole from the agent.
+    for size in [*range(300_000, 800_000, 10_000)] * 6:
+        with contextlib.suppress(ConnectionError, EOFError):
+            download(stack, node.proxy, BUSY, f"/bytes/{size}", "Connection: close")
+    assert is_served(node, CALM)
+    skip_bytes(paused, 4 << 20)
+    wait_until(lambda: buffered(node) <= BUDGET // 4, 15 * SLOW, "the buffers are within the budget")
+
+
+# Afterwards
+
+
+@pytest.mark.skipif(HEAVY > 1, reason="sanitizers keep freed memory")
+def test_memory_goes_back_to_the_kernel(start, share, stack):
+    node = start(tls=True, limit=1 << 30)
+    share(node, BUSY)
+    (worker,) = node.workers()
+    before = resident_bytes(worker)
+    for _ in range(5):
+        client = stack.enter_context(browser(node))
+        for _ in range(60):
+            client.begin(head(BUSY, PHOTO))
+    wait_until(lambda: resident_bytes(worker) > before + (64 << 20), PATIENCE, "the photos are buffered")
+    # This connection's memory lies above the photos', so the heap can't just shrink.
+    with Connection(node.proxy, PATIENCE) as kept:
+        assert kept.request(host=BUSY).status == 200
+        stack.close()
+        wait_until(lambda: resident_bytes(worker) < before + (24 << 20), PATIENCE, lambda: f"{resident_bytes(worker) - before} bytes go back")
+
+
+def test_an_old_worker_counts_until_it_ends(start, share, stack):
+    node = start(tls=True)
+    share(node, BUSY)
+    (old,) = node.workers()
+    fill(stack, node)
+    changed(node, "new workers")
+    assert buffered(node) > BUDGET * 0.4
+    kill(old, signal.SIGKILL)
+    wait_empty(node)
+    wait_until(lambda: is_served(node, BUSY), PATIENCE, "the agent is back")
+    fill(stack, node)
+    assert_unharmed(node)
