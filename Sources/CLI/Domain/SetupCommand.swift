@@ -30,7 +30,11 @@ enum SetupCommand {
         } else {
             _ = Output.print(try packaged.configure(invocation))
         }
-        return summary(of: config.server.domain, missing: DomainReadiness.wait(for: service))
+        let missing = DomainReadiness.wait(for: service)
+        if missing.isEmpty, !config.proxy.tls.isEnabled {
+            return "Set up your reverse proxy and its certificate (docs/gateways.md). Then invite a user:\n  piko users invite NAME\n"
+        }
+        return summary(of: config.server.domain, missing: missing)
     }
 
     /// The outcome, and what to do next.

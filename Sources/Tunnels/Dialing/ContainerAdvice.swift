@@ -10,6 +10,6 @@ package enum ContainerAdvice {
     package static func hint(for target: String) -> String? {
         guard isInside, let address = try? ServiceAddress(settingText: target) else { return nil }
         guard address.unixSocket == nil, AddressText.isLoopback(address.host) else { return nil }
-        return "in a container, \(address.host) is the container itself; name the other container, or use --network host"
+        return "start the service, or name its container: without --network host, \(address.host) is the container itself"
     }
 }

@@ -16,11 +16,13 @@ pytestmark = pytest.mark.skipif(not AUTHORITY, reason="script/check gateways bui
 RECIPE = (ROOT / "docs/gateways.md").read_text().split("## One machine")[1]
 VISITOR = "10.0.0.100"
 OTHER_SITE = "www.example.com"
+TLS_LINE = re.compile(r"^\s*tls .*", re.M)
 CADDY_SITE = """{
     local_certs
     skip_install_trust
 }
 www.example.com {
+    tls /etc/ssl/private/piko.pem /etc/ssl/private/piko.pem
     respond "the other site"
 }
 """
@@ -42,8 +44,14 @@ def prepare_caddy(site):
     """Configures the other site. Returns the CA, and the file and text that add Piko."""
     file = site.files / "Caddyfile"
     file.write_text(CADDY_SITE)
+    return AUTHORITY, file, CADDY_SITE + (EXAMPLES / "one-machine.Caddyfile").read_text()
+
+
+def prepare_caddy_without_wildcard(site):
+    _, file, text = prepare_caddy(site)
+    file.write_text(TLS_LINE.sub("", CADDY_SITE))
     authority = site.folder / ".local/share/caddy/pki/authorities/local/root.crt"
-    return authority, file, CADDY_SITE + (EXAMPLES / "one-machine.Caddyfile").read_text()
+    return authority, file, TLS_LINE.sub("", text).replace(f"*.{DOMAIN}", f"forward.{DOMAIN}, ada.{DOMAIN}")
 
 
 def prepare_nginx(site):
@@ -54,10 +62,10 @@ def prepare_nginx(site):
     return AUTHORITY, file, re.sub(r"(?m)(^upstream .*\n)+", block("text"), example) + NGINX_SITE
 
 
-@pytest.mark.parametrize("name", ["caddy", "nginx"])
-def test_piko_runs_beside_another_site(tmp_path, name):
+@pytest.mark.parametrize("name, prepare", [("caddy", prepare_caddy), ("caddy", prepare_caddy_without_wildcard), ("nginx", prepare_nginx)])
+def test_piko_runs_beside_another_site(tmp_path, name, prepare):
     with GatewaySite(tmp_path) as site:
-        authority, file, text = {"caddy": prepare_caddy, "nginx": prepare_nginx}[name](site)
+        authority, file, text = prepare(site)
 
         def visit(host):
             words = ["curl", "--cacert", authority, "--interface", VISITOR, "-H", "X-Forwarded-For: 192.0.2.9", f"https://{host}"]
