@@ -15,8 +15,8 @@ final class IdleBudget {
     func room(for level: DataDemand.Level, own: Int) -> Int {
         switch level {
         case .none: 0
-        // Each may hold an eighth of what is still free, so the first ones can't take it all.
-        case .busy: max(0, (Self.busyMax - count + 7) / 8 - own)
+        // Each may hold an eighth of what is still free, and half of what the memory allows, so the first ones can't take it all.
+        case .busy: max(0, min((Self.busyMax - count + 7) / 8, connectionsLeft) - own)
         case .heavy: max(own == 0 ? 1 : 0, Self.heavyMax - count)
         }
     }
