@@ -57,6 +57,7 @@ extension ServerConfig {
         ] where auth != old { closed.append(port) }
         if upstream.tenants != before.upstream.tenants { closed.append("upstream.tenants") }
         if proxy.ports != before.proxy.ports { closed.append("proxy.ports") }
+        if cluster.gossip.secretKeys != before.cluster.gossip.secretKeys { closed.append("cluster.gossip") }
         for index in tolerated.indices where tolerated[index].isEmptyGuard {
             let error = tolerated[index]
             tolerated[index].closesPort = closed.contains { error.concerns($0) || error.concerns("server.domain") }
