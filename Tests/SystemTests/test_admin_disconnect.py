@@ -25,8 +25,7 @@ def assert_incomplete(done, advice):
 
 
 @contextlib.contextmanager
-def frozen_worker(node):
-    pid = node.ask(command="workers")["workers"][0]["pid"]
+def frozen(pid):
     os.kill(pid, signal.SIGSTOP)
     try:
         yield
@@ -37,10 +36,13 @@ def frozen_worker(node):
 def test_a_silent_worker_at_any_node_fails_the_command(team):
     near, far = team.add(), team.add()
     for node, advice in (near, "restart this node"), (far, "restart node node1"):
-        with frozen_worker(node):
+        with frozen(node.ask(command="workers")["workers"][0]["pid"]):
             assert_incomplete(disconnect(near), advice)
     done = disconnect(near)
     assert (done.returncode, done.stderr) == (0, "")
+    with frozen(far.server.pid):
+        answer = near.ask(command="disconnect", authenticated=True)
+    assert not answer["complete"] and "may have missed the order" in answer["failures"][0], answer
 
 
 def test_new_keys_say_what_to_do_with_the_backups(team, tmp_path):

@@ -122,16 +122,18 @@ final class DisconnectService {
         var waitingCount = nodes.count
         for node in nodes {
             let name = "node \(records.roster.label(node))"
-            calls.call(node, Self.checkCall, []) { result in
+            calls.callPatiently(node, Self.checkCall, []) { result in
                 switch result {
                 case .success(let word) where word.isEmpty:
                     break
                 case .success(let word):
                     let gap = DisconnectGap(rawValue: String(decoding: word, as: UTF8.self)) ?? .silentWorker
                     answer.fail(gap.advice(at: name))
-                case .failure(let failure):
+                case .failure(let failure) where failure == .tooOld || failure == .noClusterKey:
                     let advice = "Restart it if piko server status workers shows a worker older than 0.7.0 there"
                     answer.warn("cannot check the workers of \(name): \(failure). \(advice)")
+                case .failure(let failure):
+                    answer.fail("\(name) may have missed the order: \(failure). Run the command on that node")
                 }
                 waitingCount -= 1
                 if waitingCount == 0 { done(answer) }
