@@ -127,7 +127,7 @@ public enum Hints {
         Row(words: ["status 401", "unknown tenant"], hint: "set --connect.tenant-id to the name of a tenant that the server has"),
         Row(
             words: ["status 401", "invalid token"],
-            hint: "a tenant's token needs --connect.tenant-id with the tenant's name; otherwise the server's log has the cause"),
+            hint: "the server's log says why it rejected the token (cause); a tenant's token also needs --connect.tenant-id"),
         Row(words: ["status 401", "missing authorization"], hint: "the server requires a token: set connect.token_file"),
         Row(
             words: ["status 401"],

@@ -42,6 +42,8 @@ def test_a_short_host_says_how_to_route_it(site, server):
     route = re.search(r"add ({.*}) to proxy.routes", grant("blog"))[1].replace("NAME", "blog")
     succeeds("server", "apply", "-", *server.control, stdin=f"proxy.routes: [{route}]")
     wait_until(lambda: server.get("blog").status == 200, DEADLINE)
+    assert "include the routes that piko server check prints" in grant("wiki")
+    assert "blog.localhost" in succeeds("server", "check", *server.control)
     for taken in "bob-shop", "acme", "web.acme", "forward":
         assert "choose another one" in grant(taken), taken
 

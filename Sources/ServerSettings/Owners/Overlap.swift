@@ -203,7 +203,8 @@ extension OwnerMap {
             (place(of: host).owner ?? .user(user)) == .user(user)
         else { return "choose another one" }
         let route = "{host: \(host), endpoint_id: \(user)-NAME}"
-        return "to use it, add \(route) to proxy.routes with piko server apply, and run the agent without --host"
+        return "to use it, add \(route) to proxy.routes, and run the agent without --host."
+            + " piko server apply replaces that list, so include the routes that piko server check prints"
     }
 
     // MARK: Claims
