@@ -248,7 +248,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
             let isKept = table.names.isKept(name, for: table.absent(), against: user.name)
             let rival = (isKept ? absentNames : table.names).rival(of: user.name, for: name)
             guard let owner = rival ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" }) else { continue }
-            throw Refusal(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); choose another one")
+            let advice = (isKept ? absentNames : table.names).advice(to: user.name, refused: name)
+            throw Refusal(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); \(advice)")
         }
     }
 
