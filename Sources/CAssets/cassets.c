@@ -1,4 +1,4 @@
-/* The files of the admin page. They are in page/, where editors and browsers can read them. */
+/* The files of the admin page. They lie beside this file in page/, where editors and browsers can read them. */
 #include "cassets.h"
 
 /* #embed is of C23; this compiler has it in every language. */

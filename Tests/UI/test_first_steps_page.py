@@ -8,10 +8,11 @@ import subprocess
 import urllib.parse
 
 import pytest
+from conftest import page_of
 from forms import assert_fits, fill, press, take_secret
 from selenium.webdriver.common.by import By
 
-from peer.http1 import Connection
+from peer.http1 import Connection, request
 from programs import BIN, ENVIRONMENT, Program
 from support.domain import DEADLINE
 from support.ports import free_port
@@ -42,7 +43,7 @@ class Machine:
 
     def share(self, *commands):
         """The last line stays running."""
-        *lines, last = "\n".join(commands).splitlines()
+        *lines, last = "\n".join(commands).replace("\\\n", "").splitlines()
         script = "\n".join([f"cd {self.home}", *lines, f"exec {last}"])
         self.programs.append(Program(["bash", "-ec", script], name="agent", environment=self.environment))
         self.programs[-1].wait_log("^connected")
@@ -115,6 +116,13 @@ def test_without_an_admin_key_and_only_once(machine, browser):
     assert not is_shown(browser, "start")
 
 
+def test_errors_are_not_hidden(new_node, browser):
+    node = new_node()
+    assert request(node.proxy, host="shop.localhost").status == 502
+    browser.get(page_of(node))
+    browser.wait(lambda: is_shown(browser, "start") and is_shown(browser, "charts"), "the steps and the charts")
+
+
 @pytest.mark.parametrize("setup", ["open", "tokens", "tenants", "fleet"])
 def test_without_a_domain(machine, browser, setup):
     (machine.home / "KEY_FILE").write_text(SECRET)
@@ -123,14 +131,14 @@ def test_without_a_domain(machine, browser, setup):
         "open": {},
         "tokens": {"upstream": {"auth": auth}},
         "tenants": {"upstream": {"tenants": [{"id": "acme", "auth": auth, "public": True}]}},
-        "fleet": {"fleet": {"key_file": auth["hmac_secret_key_file"]}},
+        "fleet": {"fleet": {"key_file": [auth["hmac_secret_key_file"]]}},
     }
     (machine.home / "server.yaml").write_text(json.dumps(settings[setup]))
     browser.get(machine.serve("--upstream.bind-addr", "127.0.0.1:0", "--config.path", machine.home / "server.yaml"))
     steps = commands(browser, "Serve")
     assert_fits(browser, f"start-{setup}")
-    machine.share(*steps)
+    machine.share(*(step.replace("TENANT", "acme") for step in steps))
     visits = commands(browser, "is online")
     assert_fits(browser, f"start-{setup}-online")
-    assert re.fullmatch("(demo/)?web", browser.text("#steps a"))
+    assert re.fullmatch("(demo/|acme/)?web", browser.text("#steps a"))
     assert [machine.run(visit) for visit in visits] == ([] if setup in ("tenants", "fleet") else ["Hello"])

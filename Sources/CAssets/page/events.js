@@ -12,7 +12,8 @@ const NOUNS = { admin_key: "admin key" };
 const VERBS = {
   add: "added", apply: "applied", backup: "backed up", change: "changed", close: "closed", create: "created", forget: "forgotten",
   invite: "invited", key: "key issued", put: "saved", reload: "reloaded", remove: "removed", renew: "renewed", replace: "replaced",
-  revoke: "revoked", share: "shared", token: "token issued", upgrade: "upgraded", join: "admitted", drain: "drain set",
+  revoke: "revoked", share: "shared", token: "token issued", join: "admitted", drain: "drain set",
+  upgrade: "upgrade requested", "upgrade-refused": "upgrade refused",
 };
 
 const $ = (id) => document.getElementById(id);

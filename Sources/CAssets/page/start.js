@@ -37,20 +37,23 @@ function stepsWithoutDomain() {
   const place = url.startsWith("https")
     ? "The URL's host must be a name in the server's certificate."
     : "Run this on the server, or put the server's address into the URL.";
-  const share = `piko http web ./piko-hello --connect.url ${url.includes("[") ? `'${url}'` : url}`;
-  // Such a server may admit only tenants and devices.
-  if (hasTenants || hasFleet && !hasKeys) {
+  const address = `--connect.url ${url.includes("[") ? `'${url}'` : url}`;
+  const share = (...flags) => shareStep(place, ["piko http web ./piko-hello", address, ...flags].join(" \\\n  "));
+  const token = '--connect.token "$TOKEN"';
+  const sign = (...sentence) => step("Make a token", ["Replace ", code("KEY_FILE"), " with the file that holds the signing key for ", ...sentence],
+    copyBox("TOKEN=$(piko token create \\\n  --key-file KEY_FILE \\\n  --endpoint web)"));
+  if (hasTenants) {
     return [
-      step("Make a token", ["Run this on the server. It adds a tenant called demo."],
-        copyBox("piko tenants put demo\nTOKEN=$(piko tenants token demo)")),
-      shareStep(place, `${share} --connect.tenant-id demo --connect.token "$TOKEN"`),
+      sign("a tenant's agents, and ", code("TENANT"), " with its name. If Piko keeps the tenant's keys, get the token from ", code("piko tenants token TENANT"), "."),
+      share("--connect.tenant-id TENANT", token),
     ];
   }
-  if (!hasKeys) return [shareStep(place, share)];
+  if (hasKeys) return [sign(code("upstream.auth"), "."), share(token)];
+  if (!hasFleet) return [share()];
+  // Such a server admits only devices and tenants.
   return [
-    step("Make a token", ["Replace ", code("KEY_FILE"), " with the file that holds the signing key for ", code("upstream.auth"), "."],
-      copyBox("TOKEN=$(piko token create --key-file KEY_FILE --endpoint web)")),
-    shareStep(place, `${share} --connect.token "$TOKEN"`),
+    step("Make a token", ["Run this on the server. It adds a tenant called demo."], copyBox("piko tenants put demo\nTOKEN=$(piko tenants token demo)")),
+    share("--connect.tenant-id demo", token),
   ];
 }
 
@@ -70,7 +73,9 @@ export function drawStart(nodes, endpoints) {
   // A node that is too old to say, or has never answered, may have had one.
   const isEmpty = !first && Boolean(session.server) && nodes.every((node) => node.hasHadAgent === false);
   const awaitsVisit = Boolean(shownFor && first && session.server) && !endpoints.some((row) => row.agents && row.total);
-  $("figures").hidden = isEmpty;
+  // A node without a state folder forgets its agents at a restart, so errors may mean an outage.
+  $("figures").hidden = isEmpty && !nodes.some((node) => node.now?.requests.by_status["5xx"]);
+  $("start").classList.toggle("done", awaitsVisit);
   $("start").hidden = !isEmpty && !awaitsVisit;
   if ($("start").hidden) return;
 
