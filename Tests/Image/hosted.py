@@ -5,7 +5,7 @@ import json
 import re
 import shutil
 
-from engine import wait_until
+from engine import Container, wait_until
 from machine import DEMO, DOMAIN, GREETING, IMAGE, block
 from report import expect, ok
 
@@ -93,6 +93,15 @@ def preview(machine, second):
     job = f'export PR_NUMBER=17 {line}\npiko() {{ docker run --detach {options} {IMAGE} "$@"; }}\n{block("PR_NUMBER")}'
     expect(GREETING in second.type(job) and machine.pebble.orders == orders, "a preview answers, and needs no certificate of its own")
     second.type("docker rm --force job job-app")
+
+
+def share_localhost(machine):
+    machine.type("docker compose run --detach --name local agent http home-local 3000")
+    agent = Container(machine.engine, "local")
+    agent.wait_line("connected")
+    machine.type(f"curl https://home-local.{DOMAIN}")
+    expect("is the container itself" in agent.wait_line("service unreachable")["hint"], "the log explains localhost too")
+    machine.type("docker rm --force local")
 
 
 def generate_name(machine):

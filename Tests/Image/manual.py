@@ -38,6 +38,7 @@ def follow(machine, second, old_image):
     hosted.restore(machine)
     hosted.get_wildcard(machine)
     hosted.preview(machine, second)
+    hosted.share_localhost(second)
     hosted.generate_name(machine)
     step("docker run")
     documented.check(second)
