@@ -125,21 +125,25 @@ def cpu_seconds(pids):
 
 @contextlib.contextmanager
 def spike(node):
-    """New visitors of BUSY come faster than the node can serve them, and give up after about two seconds.
+    """New visitors of BUSY come three times as fast as the node answers them, and give up after about three seconds.
 
     The workers get a few milliseconds of CPU time for each wave of visitors, so the machine's other load changes little.
     """
     workers = node.workers()
     first_bytes = client_hello(BUSY) if node.tls else plain_request(BUSY)
-    clients = collections.deque()
+    waves = collections.deque()
+    answers = select.epoll()
     over = threading.Event()
 
     def send_wave():
         with frozen(workers), contextlib.suppress(TimeoutError):
-            while len(clients) > 1_400:
-                clients.popleft().close()
-            for _ in range(100):
-                clients.append(visitor(node.proxy, first_bytes, timeout=0.5))
+            count = min(3 * len(answers.poll(0)) + 3, 100) if waves else 100
+            if len(waves) == 20:
+                waves.popleft().close()
+            waves.append(contextlib.ExitStack())
+            for _ in range(count):
+                client = waves[-1].enter_context(visitor(node.proxy, first_bytes, timeout=0.5))
+                answers.register(client.socket, select.EPOLLIN | select.EPOLLONESHOT)
             over.wait(0.15)
 
     def run():
@@ -150,7 +154,7 @@ def spike(node):
             while cpu_seconds(workers) < enough and time.monotonic() < deadline:
                 time.sleep(0.001)
 
-    with ThreadPoolExecutor(1) as pool:
+    with answers, ThreadPoolExecutor(1) as pool:
         running = pool.submit(run)
         try:
             wait_counted(node, "connections_queued")
@@ -158,5 +162,5 @@ def spike(node):
         finally:
             over.set()
             running.result()
-            for client in clients:
-                client.close()
+            for wave in waves:
+                wave.close()
