@@ -177,7 +177,7 @@ groups:
           action: "`piko server status problems` names the cause and the cure."
           document: "docs/troubleshooting.md#problems"
       - alert: PikoServerFailsRequests
-        expr: sum by (job, instance, cause) (rate(piko_failures_total{cause=~"node_unreachable|worker_failed|descriptor_limit"}[5m])) > 0.1
+        expr: sum by (job, instance, cause) (rate(piko_failures_total{cause=~"node_unreachable|worker_failed|descriptor_limit|overloaded"}[5m])) > 0.1
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -83,6 +83,10 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
 
     case loopDetected = 49
 
+    // The server, under overload.
+
+    case overloaded = 50
+
     /// How many causes there is room for in shared memory.
     public static let countMax = 99
 
@@ -139,6 +143,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .rulesUnproven: "rules_unproven"
         case .webhookSignature: "webhook_signature"
         case .loopDetected: "loop_detected"
+        case .overloaded: "overloaded"
         }
     }
 
@@ -194,6 +199,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .rulesUnproven: "the request came by a node or stream that did not check the endpoint's rules"
         case .webhookSignature: "the webhook's signature is missing, wrong or outdated"
         case .loopDetected: "a service keeps sending the request back to Piko"
+        case .overloaded: "the server is short of CPU or memory"
         case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }
@@ -202,7 +208,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
     public var isOfEndpoint: Bool { rawValue <= FailureCause.nodeUnreachable.rawValue || self == .noGRPC || isOfServer }
 
     /// Whether a node or worker failed. The service may be fine.
-    public var isOfServer: Bool { self == .nodeUnreachable || self == .workerFailed || self == .descriptorLimit }
+    public var isOfServer: Bool { self == .nodeUnreachable || self == .workerFailed || self == .descriptorLimit || self == .overloaded }
 
     /// Whether the service failed.
     public var isOfService: Bool { (FailureCause.serviceUnhealthy.rawValue...FailureCause.notHTTP.rawValue).contains(rawValue) }

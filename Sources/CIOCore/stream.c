@@ -225,6 +225,38 @@ bool cio_loop_is_delivering(const cio_loop *loop) {
     return false;
 }
 
+/* A stream with fewer queued bytes is about to send them. */
+#define LINGER_BACKLOG_MIN 16384u
+
+static size_t linger_kernel_bytes(const struct slot *slot) {
+    int waiting = slot->output.pending < LINGER_BACKLOG_MIN ? 0 : cio_socket_unacknowledged(slot->descriptor);
+    return waiting < 0 ? 0 : (size_t)waiting;
+}
+
+void cio_loop_lingering_bytes(const cio_loop *loop, size_t *queued, size_t *in_kernel) {
+    *queued = *in_kernel = 0;
+    for (uint32_t index = loop->lists[LIST_LINGER_SEND].first; index != NONE; index = loop->slots[index].timed.next) {
+        *queued += loop->slots[index].output.pending;
+        *in_kernel += linger_kernel_bytes(&loop->slots[index]);
+    }
+}
+
+uint32_t cio_loop_abort_lingering(cio_loop *loop, size_t bytes, uint64_t stalled_ns) {
+    uint32_t count = 0, index = loop->lists[LIST_LINGER_SEND].first;
+    size_t freed = 0;
+    while (index != NONE && freed < bytes) {
+        struct slot *slot = &loop->slots[index];
+        index = slot->timed.next;
+        if (slot->output.pending < LINGER_BACKLOG_MIN) continue;
+        if (linger_peer_moved(slot)) slot->output.moved_at = loop->now;
+        if (loop->now - slot->output.moved_at < stalled_ns) continue;
+        freed += slot->output.pending + linger_kernel_bytes(slot);
+        slot_close(loop, slot);
+        count++;
+    }
+    return count;
+}
+
 static void linger_restart(cio_loop *loop, struct slot *slot, enum list_kind list) {
     list_remove(loop, LIST_LINGER_SEND, slot);
     list_remove(loop, LIST_LINGER_FIN, slot);

@@ -56,6 +56,9 @@ open class Channel {
     /// Whether bytes wait for the peer to acknowledge them, in this process or in the kernel.
     open var awaitsPeer: Bool { false }
 
+    /// The memory that waits for the peer.
+    open var backlog: Backlog { Backlog() }
+
     /// Queues a copy of the bytes for sending.
     open func write(_ bytes: Span<UInt8>) {}
 

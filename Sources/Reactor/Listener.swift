@@ -1,4 +1,5 @@
 // Listening sockets: making one, and accepting from it in a loop.
+internal import Glibc
 internal import PikoCIOCore
 
 /// Who is told of a listener's connections.
@@ -40,6 +41,9 @@ public final class Listener {
 
     /// Stops accepting for now. A connection that was accepted before is still delivered.
     public func pause() { unsafe cio_listener_accept(loop.core, handle, false) }
+
+    /// How many connections may wait in the kernel; nil: as many as it allows. Those that already wait stay.
+    public func limitQueue(to count: Int?) { _ = listen(descriptor, count.map { Int32(clamping: $0) } ?? SOMAXCONN) }
 
     /// Accepts again.
     public func resume() { unsafe cio_listener_accept(loop.core, handle, true) }

@@ -99,6 +99,8 @@ public final class Loop {
     private var isInTurn = false
     private var tasks: [AfterTurn] = []
     private var tasksRunning: [AfterTurn] = []
+    /// The task of `afterReceiving`: the bytes that it still waits for, and what the pumps had carried when it was set.
+    private var alarm: (task: AfterTurn, bytes: Int, pumped: UInt64)?
 
     private var scratch: ByteBuffer = ByteBuffer()
 
@@ -170,6 +172,7 @@ public final class Loop {
         precondition(count >= 0, "cio_loop_turn failed")
         now = Instant(nanoseconds: unsafe cio_loop_now(core) &+ skipped)
         for index in 0..<Int(count) { unsafe dispatch(events + index) }
+        if alarm != nil { checkAlarm(eventCount: Int(count)) }
         timers.fire(until: now)
         runTasks()
         turnTimes.add(cio_clock_monotonic() &+ skipped &- now.nanoseconds)
@@ -188,6 +191,23 @@ public final class Loop {
         if task.isQueued { return }
         task.isQueued = true
         tasks.append(task)
+    }
+
+    /// Queues the task once all streams together have received this many more bytes. It replaces an earlier such task.
+    public func afterReceiving(_ bytes: Int, _ task: AfterTurn) { alarm = (task, bytes, pumpedBytes) }
+
+    private var pumpedBytes: UInt64 {
+        let counters = counters
+        return counters.pumpBytesCopied &+ counters.pumpBytesSpliced
+    }
+
+    private func checkAlarm(eventCount: Int) {
+        var received = 0
+        for index in 0..<eventCount { received &+= Int(unsafe events[index].length) }
+        alarm?.bytes -= received
+        guard let (task, bytes, pumped) = alarm, Int(clamping: pumpedBytes &- pumped) >= bytes else { return }
+        alarm = nil
+        afterTurn(task)
     }
 
     /// Whether the tasks of this turn are running, so that a new one would wait for the next turn.
@@ -211,6 +231,19 @@ public final class Loop {
 
     /// Whether written bytes would be lost if the process ended now.
     package var isDelivering: Bool { unsafe cio_loop_is_delivering(core) }
+
+    /// What closed streams still hold for slow readers.
+    package var lingeringBytes: (queued: Int, inKernel: Int) {
+        var queued = 0
+        var inKernel = 0
+        unsafe cio_loop_lingering_bytes(core, &queued, &inKernel)
+        return (queued, inKernel)
+    }
+
+    /// Resets closed streams that have sent nothing for that time, until so many bytes are free. Returns their number.
+    package func abortLingering(bytes: Int, stalledFor time: Duration) -> Int {
+        Int(unsafe cio_loop_abort_lingering(core, max(0, bytes), time.clampedNanoseconds))
+    }
 
     /// A snapshot of the counters.
     public var counters: LoopCounters {

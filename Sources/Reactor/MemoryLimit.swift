@@ -13,6 +13,9 @@ public enum MemoryLimit {
         return min(pages > 0 ? pages * Int(System.pageBytes) : .max, Int(clamping: group ?? .max))
     }
 
+    /// The part of a node's memory that waiting transfers may hold. The rest is for programs, tunnels and connections.
+    public static func bufferBudget(of limit: Int) -> Int { limit / 2 }
+
     /// The lowest limit of the process's cgroup and its ancestors, or nil if there is none.
     public static func ofGroup(reading text: (_ path: String) -> String?) -> UInt64? {
         let files = groups(text("/proc/self/cgroup") ?? "").flatMap { ["\($0)/memory.max", "\($0)/memory.limit_in_bytes"] }

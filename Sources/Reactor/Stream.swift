@@ -86,6 +86,7 @@ public final class Stream: Channel {
     override public var acknowledgedMark: UInt64? { acknowledgedBytes }
     override public var sentMark: UInt64? { takenBytes }
     override public var hasOwnSocket: Bool { true }
+    override public var backlog: Backlog { Backlog(queued: pendingBytes, socket: descriptor) }
     override public var sendState: SendState? { SendState(descriptor: descriptor)?.adding(queued: pendingBytes) }
     override public var activity: TCPActivity? { TCPActivity(descriptor: descriptor) }
     override public var awaitsPeer: Bool { pendingBytes > 0 || cio_socket_unacknowledged(descriptor) > 0 }

@@ -33,7 +33,7 @@ enum CounterSlots {
         }
         let tables: [any (CaseIterable & RawRepresentable<Int>).Type] = [
             Counter.self, CertificateCounter.self, ClaimCounter.self, FleetCounter.self, LoginCounter.self, PortCounter.self,
-            RelayCounter.self, StreamCounter.self, UDPCounter.self,
+            RelayCounter.self, StreamCounter.self, UDPCounter.self, OverloadCounter.self, OverloadGauge.self,
         ]
         for table in tables { add(table) }
         for counter in [HTTP2Counter.connections, .streams, .protocolErrors] { all.append((counter.slot, "HTTP2Counter.\(counter)")) }

@@ -20,6 +20,7 @@ public enum MetricsText {
         udp(snapshot, &metrics)
         failures(snapshot, &metrics)
         logins(snapshot, &metrics)
+        overload(snapshot, &metrics)
         http2(snapshot, &metrics)
         fleet(snapshot, &metrics)
         relays(snapshot, &metrics)

@@ -12,6 +12,7 @@ public struct Problem: Equatable, Sendable {
         case records
         case configuration
         case descriptorLimit = "descriptor_limit"
+        case overloaded
         case workerStalled = "worker_stalled"
         case workerFailed = "worker_failed"
         case oldWorkers = "old_workers"

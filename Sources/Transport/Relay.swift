@@ -27,8 +27,8 @@ public struct RelayOutcome: Sendable {
 
 /// Two channels joined to each other. It owns both from `start` on.
 public final class Relay: ChannelDelegate {
-    private let left: Channel
-    private let right: Channel
+    let left: Channel
+    let right: Channel
     private let ended: (RelayOutcome) -> Void
     private var outcome = RelayOutcome()
     /// Whether the left side has finished sending, even if its last bytes are still unread.
@@ -43,7 +43,7 @@ public final class Relay: ChannelDelegate {
     var tap: ExchangeTap?
     private let pace: (any TransferPace)?
     /// Whether the pace has stopped both sides.
-    private var isHeld = false
+    private(set) var isHeld = false
     /// What pumps had taken from each side before the relay.
     private var pumpedBefore: (left: UInt64, right: UInt64) = (0, 0)
 

@@ -114,7 +114,7 @@ final class ControlClient: MessageDelegate {
                     // Its descriptor found no number here and is closed.
                     worker.telemetry.connectionLost(listener)
                 } else if let descriptor = descriptors.takeFirst() {  // straight from `accept`, so its kind needs no check
-                    worker.connections.accept(descriptor, listener, peer)
+                    worker.overload.connections.add(descriptor, listener, peer)
                 }
             }
         case .sibling(let id, let generation, let version):
@@ -148,9 +148,12 @@ final class ControlClient: MessageDelegate {
             worker.admission.isInShutdownDelay = fields.isShuttingDown
         case .drain(let milliseconds):
             worker.udp.leave()
+            worker.overload.connections.admitAll()
+            worker.overload.requests.startAll()
             worker.drain.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .retire(let milliseconds):
             worker.udp.leave()
+            worker.overload.requests.readAll()
             worker.retirement.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .siblingRetires(let id):
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }

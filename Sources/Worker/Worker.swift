@@ -25,6 +25,7 @@ final class Worker {
     private var fleet: WorkerFleet!
     private(set) var streams: StreamKeeper!
     private(set) var udp: UDPPorts!
+    var overload: Overload { ports.proxy.overload }
     let nodes: NodeTable
     private(set) var siblings: SiblingTable!
     private(set) var data: DataTable!
@@ -123,6 +124,7 @@ final class Worker {
         fleet = WorkerFleet(proxy: proxy, upstream: upstream, supervisor: supervisor)
         udp = UDPPorts(proxy, tunnels: tunnels, supervisor: supervisor, key: setup.directKey)
         proxy.fleet = fleet
+        proxy.overload = Overload(proxy)
         upstream.fleet = fleet
         tunnels.observer = fleet
         streams = StreamKeeper(proxy, tunnels: tunnels)
@@ -234,6 +236,7 @@ final class Worker {
         tunnels.countTime()
         connections.countProgress()
         streams.review()
+        overload.memory.review()
         publishTimer?.schedule(after: Self.publishInterval)
     }
 

@@ -40,6 +40,7 @@ enum WorkerMain {
             TLSContext.reuseRecordBuffers()
             // Libraries that read files do so now.
             Heap.followLoad()
+            _ = MemoryGuard.budget
             MessageAuthentication.prepare()
             TLSContext.prepare()
             VerificationKey.prepare()

@@ -52,5 +52,6 @@ extension YamuxLimits {
     }
 
     /// Of all sessions of this worker.
-    private static let growthOfWorker = ByteBudget(bytes: 67_108_864)
+    static let growthBytes = 67_108_864
+    static let growthOfWorker = ByteBudget(bytes: growthBytes)
 }

@@ -201,6 +201,12 @@ void cio_stream_keep_last_bytes(cio_loop *loop, cio_handle handle, bool keeps);
 /* Whether bytes would be lost if the process ended now: queued ones, or unacknowledged ones of a lingering stream. */
 bool cio_loop_is_delivering(const cio_loop *loop);
 
+/* What closed streams still hold for slow readers: in the loop's queues, and in their sockets. */
+void cio_loop_lingering_bytes(const cio_loop *loop, size_t *queued, size_t *in_kernel);
+
+/* Resets closed streams that have sent nothing for `stalled_ns`, until `bytes` are free. Returns their number. */
+uint32_t cio_loop_abort_lingering(cio_loop *loop, size_t bytes, uint64_t stalled_ns);
+
 enum cio_detach_mode {
     CIO_DETACH_SENT = 0,   /* what is queued is sent first */
     CIO_DETACH_UNSENT = 1, /* what the kernel has not taken yet comes with DETACHED, to be sent by whoever goes on; a finish

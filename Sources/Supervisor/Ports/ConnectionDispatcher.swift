@@ -56,6 +56,11 @@ final class ConnectionDispatcher: AfterTurn {
         retry = CallbackTimer(loop) { [unowned self] in lookForRoom() }
     }
 
+    /// How many more connections the workers can take before all are behind.
+    var roomForNew: Int {
+        AcceptPace.room(backlogs: processes.workers.filter { $0.isServing && !$0.isStalled }.map(\.unsortedCount))
+    }
+
     /// Takes a new connection.
     func dispatch(_ descriptor: consuming OwnedDescriptor, listener: ListenerKind) {
         let address = SocketAddress.peer(of: descriptor.raw)

@@ -326,6 +326,7 @@ final class ListeningSocket {
         if let descriptor = bound.take() { return done(descriptor) }
         guard let port, let listener else { return }
         port.isClosed = true
+        port.endPacing(listener)
         port.detached = done
         // A paused one is taken out as it is.
         listener.detach()
@@ -346,6 +347,9 @@ private final class AcceptingPort: ListenerDelegate {
     private let log: Logger
     private let warning: AcceptWarning
     private var resting: CallbackTimer?
+    private var pace = AcceptPace()
+    /// Set while the port accepts only as fast as the workers catch up.
+    private var pacing: CallbackTimer?
     /// Accepting is paused by others.
     var isPaused = false
     var isClosed = false
@@ -364,7 +368,34 @@ private final class AcceptingPort: ListenerDelegate {
         self.log = log
     }
 
-    override func accepted(_ listener: Listener, descriptor: consuming OwnedDescriptor) { take(descriptor) }
+    override func accepted(_ listener: Listener, descriptor: consuming OwnedDescriptor) {
+        take(descriptor)
+        guard kind.carriesTraffic, !isClosed, pace.mustPause(at: loop.now, room: { dispatcher.roomForNew }) else { return }
+        listener.pause()
+        guard pacing == nil else { return }
+        counters.count(overload: .portsPaused)
+        pacing = CallbackTimer(loop) { [weak self] in self?.acceptSome(listener) }
+        pacing?.schedule(after: AcceptPace.interval)
+    }
+
+    /// A resumed listener would take the kernel's whole queue at once. So it resumes only when that queue is empty.
+    private func acceptSome(_ listener: Listener) {
+        guard !isPaused else { return endPacing(listener) }
+        let room = dispatcher.roomForNew
+        for _ in 0..<room {
+            guard let connection = Listener.accept(from: listener.descriptor) else { return endPacing(listener) }
+            take(connection)
+        }
+        if let length = pace.queueLength(after: room, at: loop.now) { listener.limitQueue(to: length) }
+        pacing?.schedule(after: AcceptPace.interval)
+    }
+
+    func endPacing(_ listener: Listener) {
+        guard pacing.take() != nil else { return }
+        pace = AcceptPace()
+        listener.limitQueue(to: nil)
+        if !isPaused, !isClosed { listener.resume() }
+    }
 
     /// Hands a connection on.
     func take(_ descriptor: consuming OwnedDescriptor) {

@@ -20,6 +20,7 @@ final class ProblemWatch {
     private var shortages = Episode(endingAfter: .seconds(60))
     private var droppedLines = Episode(endingAfter: .seconds(60))
     private var failedStarts = Episode(endingAfter: .seconds(60))
+    private var overload = OverloadWatch()
     private var diskSince: UInt64?
     private var oldWorkersSince: UInt64?
     private var certificatesSince: [[String]: UInt64] = [:]
@@ -32,7 +33,7 @@ final class ProblemWatch {
     private static let mistakesMax = 100
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [
-        .certificate, .stateFolder, .descriptorLimit, .workerStalled, .records, .oldWorkers, .events, .webhook,
+        .certificate, .stateFolder, .descriptorLimit, .workerStalled, .records, .oldWorkers, .events, .webhook, .overloaded,
     ]
     /// Only workers know the other kinds.
     private static let ownKinds = loggedKinds.union([
@@ -56,7 +57,7 @@ final class ProblemWatch {
     @discardableResult
     func check() -> [Problem] {
         var problems = backdated(features.flatMap { $0.problems })
-        problems += diskProblems() + counterProblems() + workerProblems() + oldWorkers() + lostNodes()
+        problems += overloadProblems() + diskProblems() + counterProblems() + workerProblems() + oldWorkers() + lostNodes()
         problems += oldNodes.problems + configurationProblems() + parts.state.problems
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
@@ -90,6 +91,7 @@ final class ProblemWatch {
 
     func render(into metrics: inout MetricsWriter) {
         let problems = check()
+        overload.render(registry.processes.workers, into: &metrics)
         metrics.family("piko_problems", .gauge, "The node's current problems, as piko server status problems lists them.")
         for kind in Problem.Kind.allCases where Self.ownKinds.contains(kind) {
             for severity in Problem.Severity.allCases {
@@ -158,6 +160,13 @@ final class ProblemWatch {
         return found.compactMap { episode, kind, severity, text in
             episode.since(at: now).map { Problem(kind, severity, since: unixSeconds($0), text) }
         }
+    }
+
+    private func overloadProblems() -> [Problem] {
+        let all = [Counters(slab: memory.region.slab(0))] + registry.processes.workers.map(\.counters)
+        let found = overload.check(at: now) { counter in all.reduce(0) { $0 &+ $1.value(overload: counter) } }
+        guard let found else { return [] }
+        return [Problem(.overloaded, .warning, since: unixSeconds(found.since), found.text)]
     }
 
     private func workerProblems() -> [Problem] {

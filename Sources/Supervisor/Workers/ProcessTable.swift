@@ -19,7 +19,7 @@ final class WorkerProcess {
     let slab: Int
     let child: ChildProcess
     let link: WorkerLink
-    private let counters: Counters
+    let counters: Counters
     /// The version of its program.
     var version = BuildInfo.version
     /// Connections handed to it.
@@ -68,6 +68,12 @@ final class WorkerProcess {
         var open: UInt64 = 0
         for port in PortLabel.allCases { open &+= min(counters.value(port.open), UInt64(UInt32.max)) }
         return WorkerLoad(passed: passed, received: counters.value(.connectionsReceived), open: open)
+    }
+
+    /// New connections that it has not looked at yet.
+    var unsortedCount: Int {
+        let unserved = passed - min(passed, counters.value(.connectionsReceived))
+        return max(0, Int(clamping: unserved) - counters[.sortedConnections])
     }
 
     /// Whether it can take another connection. Its connections to other nodes use descriptors too.

@@ -13,6 +13,7 @@ struct ErrorResponse: ~Copyable {
 
     init(_ error: HTTPError) {
         fields = Array(Self.fields(of: error.status).utf8)
+        if error.cause == .overloaded { fields += "Retry-After: 5\r\n".utf8 }
         if let hint = error.hint { fields += "x-piko-hint: \(hint)\r\n".utf8 }
         if error.cause == .notHTTP { ErrorBody.writeNotHTTP(into: &body) } else { ErrorBody.write(error.reason, into: &body) }
     }

@@ -2,12 +2,16 @@
 
 public import PikoBase
 internal import PikoMemory
+internal import PikoReactor
 public import PikoWire
 
 /// Adjusts the exchange of a request that is being routed.
 public enum ExchangeRules {
     /// The edits apply when the request is next sent on. Its head stays as it came, so it can still move to another worker.
     public static func edit(_ connection: HTTPConnection, _ edits: FieldEdits?) { connection.exchange.edits = edits }
+
+    /// The request has waited for something else, which must not shorten its wait for an agent.
+    public static func restartRoutingTime(_ connection: HTTPConnection) { connection.lastProgress = connection.context.loop.now }
 
     /// Answers `x-piko-expect`, although the sender counts as a client in every other respect.
     public static func continueUnprovenNode(_ connection: HTTPConnection) { connection.exchange.mayComeFromNode = true }

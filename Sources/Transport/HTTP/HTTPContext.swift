@@ -102,6 +102,8 @@ public final class HTTPContext {
     public var settings: HTTPSettings
     /// Whether each response is the last of its connection: clients should go elsewhere.
     public var endsConnections = false
+    /// Whether HTTP/2 windows must not grow.
+    public var isShortOfMemory = false
     /// For what requests are known by.
     public var traceNumbers: TraceNumbers
     /// Heads are written here before they go to a channel. Empty between uses.

@@ -92,6 +92,13 @@ public final class HTTP2Channel: Channel {
     /// The connection itself watches a peer that doesn't read its socket.
     public override var sendingMark: UInt64? { outgoing.waitingBytes > 0 && !session.isCongested ? outgoing.sentBytes : nil }
 
+    public override var backlog: Backlog {
+        Backlog(buffered: outgoing.waitingBytes + incoming.waitingBytes, isBlocked: owesDrained && state == .open)
+    }
+
+    /// Changes while the stream sends, or waits for its turn on a connection that does.
+    public var progress: UInt64 { outgoing.sentBytes &+ (session.isCongested ? connection.carrier.sendingMark ?? 0 : 0) }
+
     public override func write(_ bytes: Span<UInt8>) {
         // As with a socket, writing to a client that has left resets the stream.
         if isAbandoned, state == .open {
@@ -224,6 +231,7 @@ public final class HTTP2Channel: Channel {
         if outgoing.waitingBytes > 0 {
             let before: UInt64 = outgoing.sentBytes
             outgoing.flush()
+            if connection.isShortOfMemory { outgoing.releaseBuffers() }
             if outgoing.sentBytes != before { lastProgress = connection.loop.now }
             connection.flushIfFull()
         }
@@ -270,7 +278,7 @@ public final class HTTP2Channel: Channel {
             if scratch.isEmpty { return }
             var bytes: MutableSpan<UInt8> = scratch.mutableSpan
             delegate.channel(self, received: &bytes)
-            if state == .open { session.consumed(slot, count: content, keepsUp: !isPaused) }
+            if state == .open { session.consumed(slot, count: content, keepsUp: !isPaused && !connection.isShortOfMemory) }
         }
     }
 

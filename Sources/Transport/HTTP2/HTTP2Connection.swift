@@ -82,6 +82,9 @@ open class HTTP2Connection: ChannelDelegate {
     /// A client has opened a stream.
     open func streamOpened() {}
 
+    /// A stream has ended, or the socket takes bytes again.
+    open func gainedRoom() {}
+
     /// The last stream has ended.
     open func becameIdle() {}
 
@@ -96,6 +99,25 @@ open class HTTP2Connection: ChannelDelegate {
 
     /// Whether it has no stream.
     public final var isIdle: Bool { session.streamCount == 0 }
+
+    /// Whether the peer has fallen behind in reading the socket.
+    public final var isCongested: Bool { session.isCongested }
+
+    /// Its channels, also the idle ones.
+    public final var streams: [HTTP2Channel] { channels.compactMap { $0 } }
+
+    /// What the socket holds, and the streams whose users have left. Nil if nothing waits.
+    public final var backlog: TransferBacklog? { TransferBacklog(self) }
+
+    /// Whether bytes wait for the socket.
+    public final var hasUnsentBytes: Bool { carrier.pendingBytes > 0 }
+
+    final var isShortOfMemory: Bool { context.isShortOfMemory }
+
+    /// Leaves the peer's frames in the socket, or reads them again.
+    public final func setReading(_ reads: Bool) {
+        if reads { carrier.resumeReading() } else { carrier.pauseReading() }
+    }
 
     /// A channel for one request to the service; nil if the connection is full or ending.
     public final func open() -> HTTP2Channel? {
@@ -129,6 +151,12 @@ open class HTTP2Connection: ChannelDelegate {
         end()
     }
 
+    /// The same, and drops what waits for the peer.
+    public final func abort() {
+        carrier.abort()
+        end()
+    }
+
     // MARK: From the carrier
 
     public override final func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) { receive(bytes.span) }
@@ -136,6 +164,7 @@ open class HTTP2Connection: ChannelDelegate {
     public override final func channelDrained(_ channel: Channel) {
         session.isCongested = false
         unblock()
+        gainedRoom()
     }
 
     public override final func channelEnded(_ channel: Channel) { close() }
@@ -227,6 +256,7 @@ open class HTTP2Connection: ChannelDelegate {
         session.release(slot, code)
         lastBusy = loop.now
         workSoon()
+        gainedRoom()
         if isIdle { becameIdle() }
     }
 
@@ -285,6 +315,7 @@ open class HTTP2Connection: ChannelDelegate {
             if !carrier.isWritable { session.isCongested = true }
         }
         session.output.removeAll()
+        if session.isCongested, isShortOfMemory { session.output.releaseIfEmpty() }
     }
 
     private final class WorkTask: AfterTurn {

@@ -90,6 +90,8 @@ public final class LinkChannel: Channel {
         return false
     }
 
+    public override var backlog: Backlog { Backlog(isBlocked: state.owesDrained) }
+
     public override func write(_ bytes: Span<UInt8>) {
         guard !state.isDead, !state.isFinished, !bytes.isEmpty else { return }
         if !introduction.isEmpty {

@@ -91,6 +91,8 @@ public final class MuxSession: ChannelDelegate {
     /// Whether the peer has announced fewer pings than the default, as on a metered link.
     package var wantsFewPings: Bool { yamux.peerPings ?? .zero > YamuxLimits().keepAliveInterval }
     private var trafficMark = UInt64.max
+    /// Since when bulk has arrived, without any frame of ours in return.
+    private var muteSince = Instant.never
     private var reportedSupply = StreamIDSupply.plenty
     /// Bounds the memory of streams that cannot go on. Set it once.
     public var stalls: StallBudget? { didSet { stalls?.add(self) } }
@@ -275,6 +277,7 @@ public final class MuxSession: ChannelDelegate {
                         wasFull = false
                         delegate?.sessionMayOpen(self)
                     }
+                    if bytes.count >= Self.busyBytes { showLife() }
                     // Acknowledgements may have come with these bytes.
                     if awaitsCredit { resumeTransfers() }
                     if bytesSent &+ bytesReceived >= trafficMark { runAtTurnEnd() }
@@ -314,6 +317,13 @@ public final class MuxSession: ChannelDelegate {
             flush()
             end(error: .protocolViolation) { carrier.close(code: 1002) }
         }
+    }
+
+    /// The agent's ping may be queued behind many seconds of data for slow readers. It must not take a busy server for a dead one.
+    private func showLife() {
+        muteSince = min(muteSince, loop.now)
+        guard muteSince + .seconds(3) <= loop.now, yamux.role == .server, !isGoingAway, !isFrozen else { return }
+        yamux.sendPing()
     }
 
     public override func channelEnded(_ channel: Channel) {
@@ -368,6 +378,7 @@ public final class MuxSession: ChannelDelegate {
     func send(_ id: YamuxStreamID, _ bytes: Span<UInt8>) {
         bytesSent &+= UInt64(bytes.count)
         yamux.writeDataHeader(id, length: bytes.count, into: &scratch)
+        muteSince = .never
         carrier.writeMessage(scratch.span, bytes)
         scratch.removeAll()
         if bytesSent < Self.busyBytes { scratch.releaseIfEmpty() }
@@ -430,6 +441,7 @@ public final class MuxSession: ChannelDelegate {
 
     private func flush() {
         if yamux.output.isEmpty || isFrozen { return }
+        muteSince = .never
         carrier.write(yamux.output.span)
         yamux.output.removeAll()
         yamux.output.releaseIfEmpty()

@@ -243,7 +243,7 @@ public struct YamuxSession: ~Copyable {
     }
 
     /// A ping in place of one that may be under way: only the answer to this one counts.
-    private mutating func sendPing() {
+    package mutating func sendPing() {
         pingValue = limits.announcesPings ? PingAnnouncement.value(every: limits.keepAliveInterval) | (pingValue &+ 1) & 0xffff : pingValue &+ 1
         pingSentAt = clock
         pingAt = clock + limits.keepAliveInterval

@@ -30,6 +30,8 @@ final class Entrances {
     private var readers: [ObjectIdentifier: ProxyHeaderReader] = [:]
     /// Connections on their way to a sibling.
     private var leaving: [ObjectIdentifier: LeavingStream] = [:]
+    /// Whether connections wait in the `ConnectionQueue`.
+    var hasQueue = false
     private var reports: [ClientReport] = []
     private var warning = WarningLimit()
     private var certificateWarning = WarningLimit()
@@ -216,8 +218,8 @@ final class Entrances {
         telemetry.log.error(.server, "no certificate for the port; connections are dropped") { $0.field("port", listener.name) }
     }
 
-    /// Whether no header is being read, and no connection is leaving.
-    var isIdle: Bool { readers.isEmpty && openings.isEmpty && leaving.isEmpty }
+    /// Whether no header is being read, and no connection is queued or leaving.
+    var isIdle: Bool { !hasQueue && readers.isEmpty && openings.isEmpty && leaving.isEmpty }
 
     /// Gives up connections that have not said who they are.
     func close() {

@@ -33,7 +33,7 @@ struct RequestPhases {
     /// In the order in which they run.
     private enum Phase: UInt8, CaseIterable {
         case method, loginSteps, origin, match, identity, address, kind, quota, ambiguity, rules
-        case ownerQuota, forwardAuth, pace, localAnswer, end
+        case ownerQuota, forwardAuth, pace, localAnswer, cpu, memory, end
     }
 
     /// Why `run` stopped.
@@ -44,7 +44,7 @@ struct RequestPhases {
         case respond(status: Int, error: StaticString?)
         case answer(OwnAnswer)
         case unroutable(RouteRefusal)
-        /// Call `run` again after the supervisor's answer, or after the time.
+        /// Call `run` again after the supervisor's answer, when its ticket resumes it, or after the time.
         case awaitAnswer
         case wait(Duration)
     }
@@ -63,7 +63,7 @@ struct RequestPhases {
     private var hasSearchedAgain = false
     private var hasPaused = false
     /// The client's address, once the request has passed `address`.
-    private var address: IPAddress?
+    private(set) var address: IPAddress?
     private var isRaw = false
     /// The port that a raw client has connected to; 0 for a lane of UDP flows.
     var localPort: UInt16?
@@ -94,6 +94,7 @@ struct RequestPhases {
         try draw(addressQuota(of: origin.peer.ip, port), port)
         if let policy = policy(port), !policy.rules.isEmpty { visit = try RuleCheck(port, origin, target).runRaw(policy) }
         try drawFromOwner(port)
+        try port.overload.memory.admit(address, to: endpoint)
         return Admitted(endpoint, origin, isUnknown: false)
     }
 
@@ -148,7 +149,7 @@ struct RequestPhases {
         case .forwardAuth:
             // `rules` demands that the same service has approved.
             return true
-        case .method, .kind, .quota, .ambiguity, .ownerQuota, .pace, .localAnswer, .end:
+        case .method, .kind, .quota, .ambiguity, .ownerQuota, .pace, .localAnswer, .cpu, .memory, .end:
             // These judge only the start of a request.
             return true
         }
@@ -160,7 +161,7 @@ struct RequestPhases {
     /// The endpoint whose traffic this is. The node that sent a request counts it.
     var countedEndpoint: Endpoint? { origin.isNode ? nil : target.endpoint }
 
-    /// Runs phases from the cursor on. A phase that waits runs again.
+    /// Runs phases from the cursor on. A phase that waits runs again, unless it has moved the cursor.
     mutating func run(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Outcome {
         do throws(HTTPError) {
             while true {
@@ -236,6 +237,18 @@ struct RequestPhases {
             guard origin.needsAdmission, MaxForwards.isSpent(head, bytes) else { break }
             let status = MaxForwards.status(for: head.method)
             return .respond(status: status, error: status == 200 ? nil : "Max-Forwards: 0 ends this request here")
+        case .cpu:
+            guard !origin.isCheck, port.overload.requests.delays(client, to: target.endpoint) else { break }
+            cursor = .memory
+            return .awaitAnswer
+        case .memory:
+            if client.hasBodyToSend || head.upgradePresent, !origin.namesClient(port.entrances) {
+                port.overload.memory.expectUpload(from: client.channel, to: target.endpoint)
+            }
+            try port.overload.memory.admit(address, to: target.endpoint)
+            guard client.http2 != nil, port.overload.downloads.delays(client, to: target.endpoint) else { break }
+            cursor = .end
+            return .awaitAnswer
         case .end:
             guard let endpoint = target.endpoint else { preconditionFailure("the origin phase names an endpoint or throws") }
             return .admitted(Admitted(endpoint, origin, isUnknown: mustSearch && target.choice == AskedName.Choice.none))

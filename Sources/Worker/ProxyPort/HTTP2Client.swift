@@ -14,8 +14,11 @@ import PikoWire
 
 /// One HTTP/2 connection of the proxy port.
 final class HTTP2Client: HTTP2Connection {
-    private let port: ProxyPort
-    private let peer: PeerAddress
+    let port: ProxyPort
+    let peer: PeerAddress
+    let gate = StreamGate()
+    /// Set while the `RequestQueue` leaves its frames in the socket.
+    var isPaused = false { didSet { setReading(!isPaused) } }
     let channelID: ObjectIdentifier
     /// Shared by all streams.
     var refusals = RefusalBudget()
@@ -46,6 +49,8 @@ final class HTTP2Client: HTTP2Connection {
         port.telemetry.count(.streams)
         if port.context.endsConnections || port.config.http2.isDisabled { goAway() }
     }
+
+    override func gainedRoom() { if gate.heldSince != nil { port.overload.downloads.review(self) } }
 
     override func faulted(_ fault: HTTP2Fault) {
         port.telemetry.count(fault.limit.map { .limit($0) } ?? .protocolErrors)

@@ -28,6 +28,10 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         @safe @exclusivity(unchecked)
     #endif
     private(set) var request: RequestPhases
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
+    var load = ConnectionLoad()
     private var report = ExchangeReport()
     private var refusals = RefusalBudget()
     private var delayed: Delayed?
@@ -193,6 +197,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     func join(_ service: StreamConnection.End) {
         guard let upgrade = request.target.tcp else { preconditionFailure("only a TCP request gets a stream") }
+        port.overload.requestEnded(self)
         let stream = StreamConnection(port, request, router)
         request.drawn = QuotaHold()
         stream.log = ExchangeReport.upgraded(self)
@@ -290,6 +295,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     override func exchangeFinished() {
         if summary.wasCut, let cause = summary.failure { http2?.stream.endCall(GRPCFailure(cause)) }
         ExchangeReport.noteWait(self)
+        port.overload.requestEnded(self)
         router.finish()
         request.giveBack(port)
         if summary.wasUpgraded { port.connections.relayClosed() }
@@ -297,6 +303,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     }
 
     override func connectionClosed() {
+        port.overload.requestEnded(self)
         router.close()
         request.giveBack(port)
         port.connections.untrack(self, isOpen: http2 != nil || channel is LinkChannel || request.origin.isCheck)

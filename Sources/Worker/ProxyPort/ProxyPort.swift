@@ -37,6 +37,7 @@ final class ProxyPort: Port {
     var cookies = CookieGuard()
     var fleet: WorkerFleet!
     var streams: StreamKeeper!
+    var overload: Overload!
     private(set) lazy var tokenStatus = (connections.ports[ListenerKind.upstream.place] as? UpstreamPort).map {
         TokenStatus($0, supervisor: supervisor, kind: leases.kind(of:), claims: leases.claims(of:))
     }

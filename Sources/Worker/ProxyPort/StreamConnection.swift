@@ -27,7 +27,7 @@ final class StreamConnection: EndpointClient {
     /// The access log's line, still without its end; nil if nothing is logged.
     var log: (entry: AccessEntry, requestID: [UInt8])?
     private var counted = CountedBytes()
-    private var relay: Relay?
+    private(set) var relay: Relay?
     /// The visitor's socket, if the stream has left TLS.
     var zeroCopyVisitor: Channel?
     /// Whether the client's connection ends with this stream.

@@ -63,7 +63,9 @@ final class Endpoint {
     private var turn = 0
     fileprivate var isAsked = false
     /// Whether the table has it; one that was forgotten is of no use to whoever still holds it.
-    fileprivate var isKnown = true
+    fileprivate(set) var isKnown = true
+    /// Its requests that have memory reserved (`Downloads`).
+    var reservations = 0
 
     fileprivate init(_ name: String) {
         self.name = name
@@ -133,7 +135,7 @@ final class Endpoint {
         guard !waiting.isEmpty, !isServingWaiting else { return }
         isServingWaiting = true
         defer { isServingWaiting = false }
-        var left = waiting.count(for: .stream)
+        var left = waiting.count
         while left > 0, hasIdleData || !isServedHere || tunnels.contains(where: { !$0.isFull || $0.hasIdle }),
             let request = waiting.takeFirst(for: .stream)
         {

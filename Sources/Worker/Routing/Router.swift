@@ -49,7 +49,9 @@ final class Router {
         if route.admitted == nil {
             route.machine = RouteMachine(relaying: RelayMark.relaying(request.origin.moves), hop: request.origin.hop)
         }
-        route.admitted = (request.endpoint, request.origin)
+        // The table may have forgotten the endpoint while a phase waited.
+        let isCurrent = request.endpoint.isKnown || request.isUnknown
+        route.admitted = (isCurrent ? request.endpoint : port.routes.endpoint(named: request.endpoint.name), request.origin)
         route.machine.restart(isAnswered: request.isUnknown)
         advance(.arrived)
     }

@@ -26,9 +26,6 @@ struct WaitingRequests {
     var isEmpty: Bool { entries.isEmpty }
     var count: Int { entries.count }
 
-    /// How many wait for that.
-    func count(for reason: WaitReason) -> Int { entries.count { $0.reason == reason } }
-
     mutating func add(_ request: Router, for reason: WaitReason) { entries.append((request, reason)) }
 
     /// The request waits no longer.

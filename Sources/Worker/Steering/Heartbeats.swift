@@ -20,6 +20,9 @@ struct Heartbeats {
         beat(now: now)
     }
 
+    /// The counters of the node's other workers, of all generations.
+    var siblings: [Counters] { workers.filter { $0.owner != nil && $0.owner != own.owner }.map(Counters.init(slab:)) }
+
     func beat(now: Instant) { own.set(Self.slot, now.nanoseconds) }
 
     func isRunning(_ worker: UInt32, now: Instant) -> Bool {

@@ -71,6 +71,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         routingSince = port.context.loop.now
         request = RequestPhases(request.origin, raw: port.routes.endpoint(named: target.endpoint), port)
         request.localPort = client.channel.local?.port ?? 0
+        port.overload.memory.expectUpload(from: client.channel, to: request.target.endpoint)
         do throws(HTTPError) {
             if let pause = pace?.pause, pause > TenantPace.pauseMax {
                 throw HTTPError(status: 429, reason: "too many bytes", cause: .byteLimit)

@@ -1,0 +1,42 @@
+// Turns the workers' counts of overload into the problem `overloaded`.
+
+import PikoBase
+import PikoReactor
+import PikoTelemetry
+
+/// Follows the node's shortages of CPU and memory.
+struct OverloadWatch {
+    /// The workers' counters grow every second while they are overloaded, and are read at least every five.
+    private static let quietTime = Duration.seconds(6)
+
+    private var cpu = Episode(endingAfter: quietTime)
+    private var memory = Episode(endingAfter: quietTime)
+    private let memoryLimit = MemoryLimit.ofProcess
+
+    /// Returns the start and the text of the problem, if there is one. `total`: a counter's sum over all processes.
+    mutating func check(at now: Instant, total: (OverloadCounter) -> UInt64) -> (since: Instant, text: String)? {
+        cpu.follow(total(.cpuSeconds), at: now)
+        memory.follow(total(.memorySeconds), at: now)
+        let cpuText = """
+            the node is short of CPU, so visitors wait or are turned away; give it more CPU, add a node, \
+            or rate-limit the busiest user or tenant
+            """
+        let memoryText = """
+            slow transfers fill the node's buffers, so requests wait, are refused or are aborted; \
+            give it more than its \(memoryLimit >> 20) MiB of memory, or add a node
+            """
+        switch (cpu.since(at: now), memory.since(at: now)) {
+        case (nil, nil): return nil
+        case (let since?, nil): return (since, cpuText)
+        case (nil, let since?): return (since, memoryText)
+        case (let first?, let second?): return (min(first, second), "\(cpuText). Also, \(memoryText)")
+        }
+    }
+
+    func render(_ workers: [WorkerProcess], into metrics: inout MetricsWriter) {
+        metrics.family("piko_buffered_bytes", .gauge, "Memory of the transfers that wait for a slow client or service.")
+        metrics.value(UInt64(workers.reduce(0) { $0 + $1.counters[.heldBytes] }))
+        metrics.family("piko_buffer_budget_bytes", .gauge, "The limit of piko_buffered_bytes: half of the node's memory.")
+        metrics.value(UInt64(MemoryLimit.bufferBudget(of: memoryLimit)))
+    }
+}

@@ -1,0 +1,167 @@
+// Bounds the sum of what all waiting transfers hold. Back-pressure bounds only each one.
+//
+// Nothing is counted for each byte. Memory grows only when the worker receives, so it takes a census after a part of the free budget has
+// arrived, and regularly while memory is short. `MemoryLevel` and `MemoryCensus` decide what follows.
+
+import PikoBase
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+import PikoWire
+
+/// One worker's part of the node's memory budget.
+final class MemoryGuard: AfterTurn {
+    /// The first use reads files, so it must come before the system call filter.
+    static let budget = MemoryLimit.bufferBudget(of: MemoryLimit.ofProcess)
+
+    private static let interval = Duration.milliseconds(100)
+    private static let stallTime = Duration.seconds(5)
+    /// Behind another worker or node, a slow download moves only once for each window.
+    private static let relayedStallTime = Duration.seconds(20)
+    /// Cutting a smaller transfer would gain too little.
+    private static let transferBytesMin = 16_384
+    /// After this much was freed, the heap's free pages go back to the kernel.
+    private static let trimBytes = 8 << 20
+
+    private unowned let port: ProxyPort
+    private let loop: Loop
+    private(set) var level = MemoryLevel(budget: budget)
+    private var census = MemoryCensus()
+    private var progress: [ObjectIdentifier: (mark: UInt64, since: Instant)] = [:]
+    private(set) var siblings: [Counters] = []
+    private(set) var heldByEndpoint: [String: Int] = [:]
+    private var isRefusing = false
+    private var peak = 0
+    private var notBefore = Instant(nanoseconds: 0)
+    private lazy var timer = CallbackTimer(loop) { [unowned self] in loop.afterTurn(self) }
+
+    init(_ port: ProxyPort) {
+        self.port = port
+        loop = port.context.loop
+        super.init()
+        loop.afterTurn(self)
+    }
+
+    /// Throws if a new request or TCP client would add to a shortage.
+    func admit(_ visitor: IPAddress?, to endpoint: Endpoint?) throws(HTTPError) {
+        guard isRefusing, census.refuses(visitor, at: endpoint?.name ?? "", level) else { return }
+        throw port.overload.refusal(for: .memory)
+    }
+
+    /// The client may send much. While memory is short, its socket must not grow for an endpoint that holds a large part.
+    func expectUpload(from channel: Channel, to endpoint: Endpoint?) {
+        guard port.context.isShortOfMemory, let socket = channel.backlog.socket else { return }
+        let bytes = heldByEndpoint[endpoint?.name ?? "", default: 0]
+        if bytes >= level.own / max(1, heldByEndpoint.count) / 2 { ReceiveBuffer.stopGrowth(socket) }
+    }
+
+    /// Call it every few seconds.
+    func review() {
+        loop.afterTurn(self)
+        guard peak - level.own >= Self.trimBytes else { return }
+        // The buffers of finished streams are freed a few seconds late, so one trim is not enough.
+        peak = (peak + level.own) / 2
+        Heap.returnFreePages()
+    }
+
+    override func run() {
+        guard loop.now >= notBefore else { return timer.schedule(at: notBefore) }
+        let start = SystemClock.now
+        let holders = measure()
+        peak = max(peak, level.own)
+        if level.hasReached(.cutStalled) { cutClosedConnections() }
+        relieve(holders)
+        port.telemetry.counters[.heldBytes] = level.own
+        isRefusing = level.hasReached(.refuseHolders)
+        limitWindows(level.hasReached(.wait))
+
+        // With many connections, a census takes milliseconds. A pause of the whole process must not count as its cost.
+        let isWatching = level.own > level.share(at: .wait)
+        let cost = min(SystemClock.now - start, .microseconds(10 * port.connections.count))
+        notBefore = loop.now + min(cost * (isWatching ? 8 : 32), Self.interval)
+        loop.afterReceiving(level.bytesUntilCensus, self)
+        if isWatching { timer.schedule(after: max(Self.interval, cost * 16)) }
+    }
+
+    /// Updates the level, and returns the transfers that are worth cutting.
+    private func measure() -> [(holder: any MemoryHolder, backlog: TransferBacklog)] {
+        var holders: [(holder: any MemoryHolder, backlog: TransferBacklog)] = []
+        var bytes = 0
+        var queued = 0
+        heldByEndpoint = [:]
+        @discardableResult
+        func add(_ holder: some MemoryHolder) -> Int {
+            guard let backlog = holder.backlog else { return 0 }
+            if let endpoint = holder.payer?.endpoint { heldByEndpoint[endpoint.name, default: 0] += backlog.bytes }
+            bytes += backlog.bytes
+            queued += backlog.queued
+            if backlog.bytes >= Self.transferBytesMin { holders.append((holder, backlog)) }
+            return backlog.bytes
+        }
+
+        let downloads = port.overload.downloads
+        for connection in port.connections.all {
+            guard let client = connection as HTTPConnection as? ProxyConnection else { continue }
+            downloads.measured(client, bytes: add(client))
+        }
+        for stream in port.connections.streams.values { add(stream) }
+        for client in port.connections.http2.values { add(client) }
+        // The rest of the loop's queues belongs to sessions, links and closed connections.
+        level.own = bytes + loop.lingeringBytes.inKernel + max(0, Int(clamping: loop.counters.outputBytes) - queued)
+        siblings = port.telemetry.heartbeats.siblings
+        level.workers = siblings.count + 1
+        level.others = siblings.reduce(0) { $0 + $1[.heldBytes] }
+        return holders
+    }
+
+    /// Notes which transfers have moved, and cuts those that the census chooses.
+    private func relieve(_ holders: [(holder: any MemoryHolder, backlog: TransferBacklog)]) {
+        let before = exchange(&progress, with: [:])
+        let mustChoose = level.hasReached(.cutStalled)
+        var transfers: [MemoryCensus.Transfer] = []
+        var candidates: [any MemoryHolder] = []
+        for (holder, backlog) in holders {
+            let id = ObjectIdentifier(holder)
+            let since = before[id].flatMap { $0.mark == backlog.progress ? $0.since : nil } ?? loop.now
+            progress[id] = (backlog.progress, since)
+            guard mustChoose, let (endpoint, visitor) = holder.payer else { continue }
+            candidates.append(holder)
+            transfers.append(
+                MemoryCensus.Transfer(
+                    party: Party(endpoint: endpoint?.name, port), endpoint: endpoint?.name ?? "", visitor: visitor, bytes: backlog.bytes,
+                    isStalled: loop.now - since >= (visitor == nil ? Self.relayedStallTime : Self.stallTime)))
+        }
+        census = MemoryCensus(transfers)
+        for index in census.victims(at: level) {
+            candidates[index].cutForMemory()
+            level.own -= transfers[index].bytes
+            countCut()
+        }
+    }
+
+    /// A closed connection has no owner any more. If such connections cause the shortage, they go before any visitor is refused.
+    private func cutClosedConnections() {
+        func closedBytes() -> Int {
+            let (queued, inKernel) = loop.lingeringBytes
+            return queued + inKernel
+        }
+
+        let before = closedBytes()
+        guard before >= level.own / 4 else { return }
+        let patience = level.hasReached(.refuseHolders) ? .zero : Self.stallTime
+        for _ in 0..<loop.abortLingering(bytes: level.excess(over: .cutStalled), stalledFor: patience) { countCut() }
+        level.own -= before - closedBytes()
+    }
+
+    private func countCut() {
+        port.telemetry.counters.count(overload: .transfersCut)
+        port.overload.noteShortage(of: .memory, isHarm: true)
+    }
+
+    private func limitWindows(_ isShort: Bool) {
+        guard port.context.isShortOfMemory != isShort else { return }
+        port.context.isShortOfMemory = isShort
+        YamuxLimits.growthOfWorker.giveBack(isShort ? -YamuxLimits.growthBytes : YamuxLimits.growthBytes)
+    }
+}

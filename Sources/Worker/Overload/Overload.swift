@@ -1,0 +1,54 @@
+// The parts that keep a worker serving when CPU or memory runs short. docs/dev/overload.md explains how they work together.
+
+import PikoBase
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+import PikoWire
+
+/// One worker's defences against overload.
+final class Overload {
+    enum Resource { case cpu, memory }
+
+    let requests: RequestQueue
+    let connections: ConnectionQueue
+    let memory: MemoryGuard
+    let downloads: Downloads
+    private unowned let port: ProxyPort
+    private var spells: [Resource: Spell] = [:]
+
+    init(_ port: ProxyPort) {
+        self.port = port
+        requests = RequestQueue(port)
+        connections = ConnectionQueue(port, requests: requests)
+        memory = MemoryGuard(port)
+        downloads = Downloads(port, memory: memory)
+    }
+
+    /// The request is over, so it waits for nothing and has nothing reserved.
+    func requestEnded(_ client: ProxyConnection) {
+        let ticket = client.load.ticket
+        ticket?.redeem()
+        client.load.idleSince = client.context.loop.now
+        guard let connection = client.http2?.client else { return }
+        if client.summary.firstByte != nil, !client.isDead { connection.gate.noteResponse(bytes: client.summary.responseBodyBytes) }
+        downloads.endReservation(of: client)
+    }
+
+    /// A visitor has waited for long. `isHarm`: a request has failed.
+    func noteShortage(of resource: Resource, isHarm: Bool = false) {
+        guard spells[resource, default: Spell()].note(at: port.context.loop.now, isHarm: isHarm) else { return }
+        port.telemetry.counters.count(overload: resource == .cpu ? .cpuSeconds : .memorySeconds)
+    }
+
+    /// Counts a refused request, and returns its error.
+    func refusal(for resource: Resource) -> HTTPError {
+        port.telemetry.counters.count(overload: .requestsRefused)
+        noteShortage(of: resource, isHarm: true)
+        return .overloaded
+    }
+}
+
+extension HTTPError {
+    static let overloaded = HTTPError(status: 503, reason: "server overloaded", cause: .overloaded)
+}

@@ -1,0 +1,79 @@
+// While memory is short, an HTTP/2 connection runs only a few downloads of each endpoint at once. The others wait before they reach the
+// agent, where they hold nothing.
+//
+// A browser sends all its requests before any response arrives. So a request takes a place when it starts. It keeps the place while it
+// holds bytes; event streams and long polls give it up after a second.
+
+import PikoBase
+import PikoReactor
+import PikoTransport
+
+/// The held requests of one HTTP/2 connection.
+final class StreamGate {
+    /// How long a request keeps its place without holding bytes.
+    private static let placeTime = Duration.seconds(1)
+    private static let smallBytes: UInt64 = 32_768
+    /// More than the scripts and styles that a page loads before its photos.
+    private static let smallResponsesMin = 100
+
+    /// The endpoint of the latest request. It is charged for the connection's own buffers.
+    var lastEndpoint: Endpoint?
+    private var smallResponses = 0
+    private var held: [(ticket: Ticket, endpoint: String)] = []
+    /// When something ahead of the held requests last moved.
+    private var progress = (mark: UInt64(0), since: Instant.never)
+    /// Since when requests are held without a break.
+    private(set) var heldSince: Instant?
+
+    /// Whether the connection has carried only small responses for a while, as an API client's does. It then needs no gate.
+    var isLight: Bool { smallResponses >= Self.smallResponsesMin }
+
+    func noteResponse(bytes: UInt64) {
+        smallResponses = bytes > Self.smallBytes ? 0 : min(smallResponses + 1, Self.smallResponsesMin)
+    }
+
+    func hold(_ client: ProxyConnection, for endpoint: String, at now: Instant) {
+        if heldSince == nil {
+            heldSince = now
+            progress.since = now
+        }
+        held.append((Ticket(client), endpoint))
+    }
+
+    /// Starts the requests for which there is a place. `places`: nil if memory is no longer short.
+    func release(_ connection: HTTP2Client, places: () -> Int?, start: (Ticket) -> Void) {
+        let now = connection.port.context.loop.now
+        var (taken, mark) = Self.survey(connection, at: now)
+        mark &+= connection.backlog?.progress ?? 0
+        if mark != progress.mark { progress = (mark, now) }
+        let limit = connection.port.context.settings.responseTimeout
+        let inSocket = connection.hasUnsentBytes ? 1 : 0
+        for request in exchange(&held, with: []) where request.ticket.client != nil {
+            let hasPlace = places().map { !connection.isCongested && taken[request.endpoint, default: 0] + inSocket < $0 } ?? true
+            if hasPlace {
+                taken[request.endpoint, default: 0] += 1
+                progress.since = now
+                start(request.ticket)
+            } else if limit > .zero, now - progress.since >= limit {
+                request.ticket.refuse(for: .memory)
+            } else {
+                held.append(request)
+            }
+        }
+        if held.isEmpty { heldSince = nil }
+    }
+
+    /// The places that each endpoint has taken, and a number that changes when those streams move.
+    private static func survey(_ connection: HTTP2Client, at now: Instant) -> ([String: Int], UInt64) {
+        var taken: [String: Int] = [:]
+        var mark: UInt64 = 0
+        for stream in connection.streams {
+            guard let client = stream.delegate as? ProxyConnection, client.load.ticket == nil else { continue }
+            let isReserved = client.load.reservation.map { now - $0.since < placeTime } ?? false
+            guard isReserved || stream.backlog.buffered > 0 else { continue }
+            taken[client.request.target.endpoint?.name ?? "", default: 0] += 1
+            mark &+= stream.progress &+ client.carriedBytes.received
+        }
+        return (taken, mark)
+    }
+}

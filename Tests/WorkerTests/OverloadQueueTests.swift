@@ -1,0 +1,123 @@
+// The decisions of a worker that is short of CPU.
+
+import PikoBase
+import PikoWire
+import Testing
+
+@testable import PikoWorker
+
+@Suite struct OverloadQueueTests {
+    private let ada = Party.endpoint("ada")
+    private let bob = Party.endpoint("bob")
+
+    private func at(_ milliseconds: Int) -> Instant { Instant(nanoseconds: 0) + .milliseconds(milliseconds) }
+
+    private func queue(ada first: Range<Int>, bob second: Range<Int> = 0..<0) -> FairQueue<Int> {
+        var queue = FairQueue<Int>()
+        for number in first { queue.append(number, of: ada, at: at(number)) }
+        for number in second { queue.append(number, of: bob, at: at(number)) }
+        return queue
+    }
+
+    private func order(_ full: FairQueue<Int>, at time: Int, skipping skipped: Party? = nil) -> [Int] {
+        var queue = full
+        var taken: [Int] = []
+        while let entry = queue.take(at: at(time), skipping: { $0 == skipped }) { taken.append(entry.element) }
+        return taken
+    }
+
+    @Test func partiesTakeTurns() {
+        let queue = queue(ada: 0..<4, bob: 10..<12)
+        #expect(order(queue, at: 20) == [0, 10, 1, 11, 2, 3])
+        #expect(order(queue, at: 20, skipping: ada) == [10, 11])
+        #expect(queue.longest == ada)
+    }
+
+    @Test func aLongQueuePrefersTheNewestAndStarvesNobody() {
+        #expect(order(queue(ada: 0..<10), at: 5_000) == [9, 8, 7, 6, 5, 4, 3, 0, 2, 1])
+        #expect(order(queue(ada: 0..<2, bob: 4_990..<4_992), at: 5_000) == [1, 4_990, 0, 4_991])
+    }
+
+    @Test func aShortWaitKeepsTheOrderOfAnyNumber() {
+        #expect(order(queue(ada: 0..<5_000), at: 0) == Array(0..<5_000))
+    }
+
+    @Test func anEmptiedPartyGetsNoSecondTurn() {
+        var queue = queue(ada: 0..<2, bob: 10..<12)
+        let removed = queue.takeOldest { $0.element < 10 }.map(\.element)
+        for number in 20..<22 { queue.append(number, of: ada, at: at(number)) }
+        #expect(removed == [0, 1])
+        #expect(order(queue, at: 30) == [20, 10, 21, 11])
+    }
+
+    @Test func onlyALastingShortageIsOverload() {
+        func counted(_ times: [Int], isHarm: Bool = false) -> [Int] {
+            var spell = Spell()
+            return times.filter { spell.note(at: at($0), isHarm: isHarm) }
+        }
+        #expect(counted([0, 1_000, 2_000]) == [])
+        #expect(counted([0, 4_000, 8_000]) == [])
+        #expect(counted([0, 2_000, 3_000, 3_500, 4_000]) == [3_000, 4_000])
+        #expect(counted([0, 500], isHarm: true) == [0])
+    }
+
+    @Test func oneFreezeIsNoLateness() {
+        var lateness = Lateness()
+        lateness.add(.seconds(60), at: at(0))
+        #expect(lateness.lateUntil == at(0))
+        for _ in 0..<8 { lateness.add(.milliseconds(200), at: at(0)) }
+        #expect(lateness.lateUntil > at(0) && lateness.lateUntil < at(1_000))
+        for _ in 0..<40 { lateness.add(.milliseconds(1), at: at(0)) }
+        #expect(lateness.busyUntil == at(0))
+    }
+
+    /// What 100 turns do with a flood of new TLS connections.
+    private func intake(_ load: IntakeShare.Load, requests: Int, admits: Bool) -> (sorted: Int, admitted: Int) {
+        var share = IntakeShare()
+        var done = (sorted: 0, admitted: 0)
+        for _ in 0..<100 {
+            share.beginTurn(load, requests: requests)
+            while share.maySort {
+                share.sorted()
+                done.sorted += 1
+            }
+            while admits, share.mayAdmit {
+                share.admitted(withHandshake: true)
+                done.admitted += 1
+            }
+        }
+        return done
+    }
+
+    @Test func newConnectionsGetABoundedShare() {
+        #expect(intake(.light, requests: 0, admits: true) == (3_200, 400))
+        #expect((1...900).contains(intake(.busy, requests: 16, admits: false).sorted))
+        #expect(intake(.busy, requests: 0, admits: false).sorted > 0)
+        #expect((1...50).contains(intake(.saturated, requests: 16, admits: true).admitted))
+        let flood = intake(.busy, requests: 0, admits: true)
+        #expect(flood.sorted >= 3 * flood.admitted)
+    }
+
+    @Test func firstBytesNameTheirTarget() {
+        let header = "PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"
+        let line = "GET / HTTP/1.1\r\nHost: Ada.example:80\r\n"
+        let rows: [(String, FirstBytes)] = [
+            ("", .incomplete),
+            ("PROXY TCP4 19", .incomplete),
+            (header, .incomplete),
+            (line, .incomplete),
+            ("\u{16}\u{03}\u{01}", .incomplete),
+            ("\u{00}\u{01}\r\n\r\n", .other),
+            (header + line + "\r\n", .request(host: "ada.example", endpoint: nil, isFromNode: false)),
+            (
+                line + "x-piko-endpoint: web\r\nx-piko-tenant-id: acme\r\nx-piko-forward: true\r\n\r\n",
+                .request(host: "ada.example", endpoint: "acme/web", isFromNode: true)
+            ),
+        ]
+        for (text, expected) in rows {
+            let bytes = Array(text.utf8)
+            let found = FirstBytes(bytes.span, isAnnounced: true)
+            #expect(found == expected, "\(text)")
+        }
+    }
+}
