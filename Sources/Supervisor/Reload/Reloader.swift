@@ -263,6 +263,7 @@ final class Reloader {
     // MARK: Outcomes
 
     private func report(_ outcome: ReloadOutcome, _ sockets: PortUpdater.Prepared) {
+        parts.state.lock.follow(parts.state.path())
         parts.log.info(.server, "reloaded") {
             $0.field("generation", UInt64(outcome.generation))
             $0.field("changed", outcome.changed)
