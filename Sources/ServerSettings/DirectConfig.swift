@@ -9,8 +9,8 @@ public struct DirectConfig: Equatable, Sendable {
     public var connectionsMax: Int = 1_024
     /// Those of one listener of an agent that may wait for a stream.
     public var idleMax: Int = 128
-    /// The same for all listeners together.
-    public var nodeIdleMax: Int = 2_048
+    /// The same for all listeners together. 0 follows the workers and the memory.
+    public var nodeIdleMax: Int = 0
     /// How long a data connection may wait for a stream.
     public var idleTimeout: Duration = .seconds(60)
 
@@ -30,10 +30,10 @@ public struct DirectConfig: Equatable, Sendable {
             "max_idle", \.idleMax, check: Rule.within(1...65_536),
             "The maximum number of idle direct connections per agent listener."),
         Setting(
-            "max_idle_per_node", \.nodeIdleMax, check: Rule.within(1...1_000_000),
+            "max_idle_per_node", \.nodeIdleMax, check: Rule.within(0...1_000_000),
             """
             Refuse new direct connections while the node has this many idle ones. Each worker gets an equal share. Extra streams use \
-            the agents' main connections.
+            the agents' main connections. 0 allows 512 for each worker, as far as memory permits, and at least 2,048 in all.
             """),
         Setting(
             "idle_timeout", \.idleTimeout, check: Rule.positive,

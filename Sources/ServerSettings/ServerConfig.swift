@@ -302,8 +302,7 @@ public struct ServerConfig: Configuration {
     public var workerSettings: [(String, String)] {
         var rest = withoutTenants
         (rest.proxy.routes, rest.rules, rest.acme) = ([], rules.withoutClientSecrets, acme.withoutBinding)
-        let unused = ["admin.tls.client.", "upstream.tls.client.", "events."]
-        return rest.flattened.filter { key, _ in !unused.contains { key.hasPrefix($0) } }
+        return rest.flattened.filter(isForWorkers)
     }
 
     /// What each port, and each tenant at it, asks of tokens, with the path of its settings.
@@ -509,4 +508,10 @@ public enum ControlSocketPath {
         }
         return [system, "/tmp/piko-\(userID)/server.sock"]
     }
+}
+
+private func isForWorkers(key: String, value: String) -> Bool {
+    // Workers up to 0.7.0 refuse this default.
+    if key == "upstream.direct.max_idle_per_node", value == "0" { return false }
+    return !["admin.tls.client.", "upstream.tls.client.", "events."].contains { key.hasPrefix($0) }
 }

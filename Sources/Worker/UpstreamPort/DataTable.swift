@@ -132,7 +132,7 @@ final class DataTable {
             // An endpoint that uses all of its connections may grow, however many others leave idle.
             if pool.count > 0, !pool.hasIdle { return true }
         }
-        let share = max(1, limits.nodeIdleMax / max(1, routes.workerCount))
+        let share = IdleDataLimit.share(of: limits.nodeIdleMax, workers: routes.workerCount, memoryBudget: MemoryGuard.budget)
         let isFirst = endpoint.data?.count ?? 0 == 0
         return count < share || idleLimit.admits(beside: pools.values, share: share, isFirst: isFirst, isNeeded: isNeeded, now: loop.now)
     }
