@@ -6,14 +6,17 @@ public struct Backlog {
     public var queued: Int
     /// In the channel's own buffers.
     public var buffered: Int
+    /// The unused part of those buffers.
+    public var spare: Int
     /// Whether the channel has told its writer to stop.
     public var isBlocked: Bool
     /// The socket that carries only this channel.
     public var socket: Int32?
 
-    public init(queued: Int = 0, buffered: Int = 0, isBlocked: Bool = false, socket: Int32? = nil) {
+    public init(queued: Int = 0, buffered: Int = 0, spare: Int = 0, isBlocked: Bool = false, socket: Int32? = nil) {
         self.queued = queued
         self.buffered = buffered
+        self.spare = spare
         self.isBlocked = isBlocked
         self.socket = socket
     }

@@ -1,6 +1,8 @@
 // Measures the memory of an exchange or a byte stream that waits for a slow reader.
 
+internal import PikoMemory
 public import PikoReactor
+internal import PikoWire
 
 /// What one transfer holds at this moment.
 public struct TransferBacklog {
@@ -41,12 +43,13 @@ public struct TransferBacklog {
         let orphans = connection.isIdle ? [] : connection.streams.filter { $0.delegate == nil }
         self.init(connection.carrier, isWaiting: !orphans.isEmpty)
         for stream in orphans { add(stream) }
+        bytes += connection.session.output.spareBytes
     }
 
     private mutating func add(_ channel: Channel) {
         let backlog = channel.backlog
         queued += backlog.queued
-        bytes += backlog.queued + backlog.buffered + backlog.kernelBytes
+        bytes += backlog.queued + backlog.buffered + backlog.spare + backlog.kernelBytes
         progress &+= (channel as? HTTP2Channel)?.progress ?? channel.sendingMark ?? 0
     }
 

@@ -17,8 +17,8 @@ from peer.http1 import Connection, wait_until
 from peer.http2 import CANCEL, RESET, frame, head
 from programs import BIN, SOAK, metric, scaled
 from support.overload import (  # noqa: F401
-    BUSY, CALM, PATIENCE, AnswerOrder, browser, counted, is_served, overloaded, plain_request, share, spike, stack, unaccepted, visitor,
-    wait_counted, wait_overloaded, wait_recovered,
+    BUSY, CALM, PATIENCE, AnswerOrder, browser, counted, is_served, listen_queue, overloaded, plain_request, share, slowed, spike, stack,
+    unaccepted, visitor, wait_counted, wait_overloaded, wait_recovered,
 )
 from support.own_faults import frozen, wait_route, worker_with_the_agent
 from support.ports import free_port
@@ -85,6 +85,42 @@ def test_a_burst_pauses_only_its_port_and_loses_nobody(start, share, stack):
     assert "descriptor_limit" not in str(status(node, "problems"))
     stack.close()
     node.assert_descriptors_return_to(before)
+
+
+def test_the_listen_queue_is_short_only_while_its_port_is_paused(start):
+    node = start()
+    _, usual = listen_queue(node.proxy)
+
+    def flood_shortens_it():
+        with contextlib.ExitStack() as clients, contextlib.suppress(TimeoutError):
+            for _ in range(1_000):
+                clients.enter_context(visitor(node.proxy, plain_request(BUSY), timeout=0.1))
+        return listen_queue(node.proxy)[1] < usual
+
+    with slowed(node):
+        wait_until(flood_shortens_it, PATIENCE, "a shorter queue", slowest=0.01)
+    wait_until(lambda: listen_queue(node.proxy) == (0, usual), PATIENCE, "the usual queue")
+
+
+def test_http2_clients_of_a_backlog_are_read_in_turns_and_lose_nothing(start, share, stack):
+    node = start()
+    share(node, BUSY, CALM)
+    *crowd, neighbour = [stack.enter_context(browser(node)) for _ in range(41)]
+    for client in crowd:
+        client.ping()
+    with slowed(node):
+        # Later waves find a queue that is half a second old.
+        for _ in range(3):
+            with frozen(node.workers()):
+                for client in crowd:
+                    for _ in range(30):
+                        client.begin(head(BUSY))
+                time.sleep(2 * LATE)
+            assert neighbour.request(head(CALM)).status == 200
+    for client in crowd:
+        assert {client.outcome(stream).status for stream in range(1, 180, 2)} == {200}
+        client.ping()
+    assert counted(node, "requests_queued") > 0
 
 
 def test_a_frozen_worker_does_not_pause_the_node(start, share, stack):

@@ -2,10 +2,13 @@
 
 # ruff: noqa: F811
 
+import asyncio
 import contextlib
+import re
 import shutil
 import signal
 import socket
+import subprocess
 import time
 
 import pytest
@@ -320,6 +323,59 @@ def test_stalled_transfers_stay_within_the_budget(start, share, real_agent, demo
     assert len(agent.logged("^connected$")) == 1
     stack.close()
     wait_empty(node)
+
+
+@pytest.mark.skipif(HEAVY > 1, reason="sanitizers keep freed memory")
+@pytest.mark.parametrize("target", [PHOTO, "/slow/600000"])
+def test_a_crowd_of_browsers_stays_within_the_limit(start, share, target, stack):
+    """Their requests alone would exceed it."""
+    node = start()
+    share(node, BUSY, CALM)
+    (worker,) = node.workers()
+    before = resident_bytes(worker)
+    fields = [("cookie", "c" * 3_000)]
+    for _ in range(100):
+        client = stack.enter_context(browser(node))
+        with contextlib.suppress(ConnectionError):
+            for _ in range(90):
+                client.begin(head(BUSY, target, fields=fields))
+        assert is_served(node, CALM)
+        assert resident_bytes(worker) < before + LIMIT
+    assert counted(node, "requests_refused") > 0
+
+
+def test_a_new_upload_keeps_its_receive_buffer_while_memory_is_short(start, share, stack):
+    node = start()
+    share(node, BUSY)
+    fill(stack, node, BUDGET * 0.3)
+    client = stack.enter_context(visitor(node.proxy, f"POST /sink HTTP/1.1\r\nHost: {BUSY}\r\nContent-Length: {1 << 40}\r\n\r\n"))
+    assert is_served(node, BUSY)
+
+    def receive_buffer():
+        ends = ["sport", str(node.proxy[1]), "dport", str(client.socket.getsockname()[1])]
+        return re.search(rb"rb(\d+)", subprocess.check_output(["ss", "-Htmn", *ends]))[1]
+
+    before = receive_buffer()
+    client.send(bytes(20 << 20))
+    assert receive_buffer() == before
+
+
+def test_an_agent_whose_data_earns_no_window_still_hears_from_the_server(start, tunnel, stack):
+    """Its own ping could be stuck behind that data."""
+    node = start()
+    ends = []
+
+    async def trickle(stream):
+        await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n")
+        for _ in range(16):
+            await stream.write(bytes(5_000))
+            await asyncio.sleep(0.25)
+        ends.append(len(agent.session.pings_received))
+
+    agent = tunnel(node, trickle, "busy")
+    download(stack, node.proxy)
+    before = len(agent.session.pings_received)
+    assert wait_until(lambda: ends, PATIENCE)[0] > before
 
 
 def test_unread_responses_of_closed_connections_cost_no_neighbour(start, share, stack):

@@ -26,6 +26,30 @@ import Testing
         }
     }
 
+    @Test func downloadsStopOnlyIfMemoryIsReallyShort() {
+        let rows: [(used: Int, expected: Int, places: Int?)] = [(0, 250, nil), (0, 260, 2), (250, 5_000, 2), (260, 800, 2), (260, 810, 0)]
+        for row in rows {
+            let expected = MemoryLevel(budget: 1_000, own: row.expected)
+            #expect(MemoryLevel(budget: 1_000, own: row.used).places(expecting: expected) == row.places)
+        }
+    }
+
+    @Test func heldRequestsHaveAShareAndMayUseWhatIsFree() {
+        let rows = [(0, 700, true), (0, 701, false), (500, 200, true), (500, 201, false), (900, 124, true), (900, 125, false)]
+        for (used, held, hasRoom) in rows {
+            #expect(MemoryLevel(budget: 1_000, workers: 2, own: used).hasRoom(besideHeldRequests: held) == hasRoom)
+        }
+    }
+
+    @Test func idleDataConnectionsGrowWithWorkersAndMemory() {
+        let rows = [
+            (0, 2, 8_192, 1_024), (0, 32, 8_192, 512), (0, 32, 512, 128), (0, 32, 16, 64), (2_048, 32, 8_192, 64), (1, 32, 8_192, 1),
+        ]
+        for (setting, workers, mebibytes, share) in rows {
+            #expect(IdleDataLimit.share(of: setting, workers: workers, memoryBudget: mebibytes << 20) == share)
+        }
+    }
+
     @Test func nothingIsCutWhileThereIsRoom() {
         #expect(victims(transfer("a", 700, isStalled: true)) == [])
         #expect(victims(transfer("a", 1_000)) == [])

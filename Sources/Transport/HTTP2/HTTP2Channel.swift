@@ -22,6 +22,8 @@ public final class HTTP2Channel: Channel {
 
     /// Content that may wait for a window before the writer is stopped.
     private static let waitingBytesMax: Int = 16_384
+    /// An idle channel and its user take a few kilobytes. While memory is short, only the first ones wait for another stream.
+    private static let slotsKeptWhileShort = 4
     /// How long the rest of a request is discarded, and how long it may pause.
     private static let discardTime: Duration = .seconds(30)
     private static let discardPause: Duration = .seconds(5)
@@ -93,7 +95,9 @@ public final class HTTP2Channel: Channel {
     public override var sendingMark: UInt64? { outgoing.waitingBytes > 0 && !session.isCongested ? outgoing.sentBytes : nil }
 
     public override var backlog: Backlog {
-        Backlog(buffered: outgoing.waitingBytes + incoming.waitingBytes, isBlocked: owesDrained && state == .open)
+        Backlog(
+            buffered: outgoing.waitingBytes + incoming.waitingBytes, spare: outgoing.spareBytes + incoming.spareBytes,
+            isBlocked: owesDrained && state == .open)
     }
 
     /// Changes while the stream sends, or waits for its turn on a connection that does.
@@ -269,6 +273,7 @@ public final class HTTP2Channel: Channel {
         guard incoming.isTaken, delegate != nil else { return fail(.reset, .noError) }
         state = .idle
         connection.release(slot, .noError)
+        if slot >= Self.slotsKeptWhileShort, connection.isShortOfMemory { fail(.carrierLost) }
     }
 
     private func deliver(_ scratch: inout ByteBuffer) {

@@ -315,7 +315,7 @@ open class HTTP2Connection: ChannelDelegate {
             if !carrier.isWritable { session.isCongested = true }
         }
         session.output.removeAll()
-        if session.isCongested, isShortOfMemory { session.output.releaseIfEmpty() }
+        if isShortOfMemory, session.output.spareBytes > Self.flushBytes { session.output.releaseIfEmpty() }
     }
 
     private final class WorkTask: AfterTurn {

@@ -83,7 +83,9 @@ public final class YamuxChannel: Channel {
 
     var isWaitingTransfer: Bool { heldBytes >= SendCredit.sparseBytes || isBlocked && state == .open && session.yamux.sendWindow(id) == 0 }
 
-    public override var backlog: Backlog { Backlog(buffered: pending.count + early.count, isBlocked: isBlocked) }
+    public override var backlog: Backlog {
+        Backlog(buffered: pending.count + early.count, spare: pending.spareBytes, isBlocked: isBlocked)
+    }
 
     /// When bytes last left the stream, in either direction.
     var movedAt: Instant { max(sentAt, returnedAt) }

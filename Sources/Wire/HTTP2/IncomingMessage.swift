@@ -46,6 +46,8 @@ public struct IncomingMessage: ~Copyable {
 
     /// Content that was not taken yet.
     public var waitingBytes: Int { body.count }
+    /// The unused part of their buffer.
+    public var spareBytes: Int { body.spareBytes }
 
     /// The upgrade was accepted: `take` gives out the content as it is.
     public mutating func switchProtocols() { state.isSwitched = true }

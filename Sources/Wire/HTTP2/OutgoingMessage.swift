@@ -49,6 +49,8 @@ public struct OutgoingMessage: ~Copyable {
     }
 
     public var waitingBytes: Int { waiting.count }
+    /// The unused part of their buffer.
+    public var spareBytes: Int { waiting.spareBytes }
     /// Whether the whole message was written, and whether all of it went out.
     public var isWhole: Bool { stage == .whole }
     public var isSent: Bool { isWhole && waiting.isEmpty }
@@ -103,8 +105,8 @@ public struct OutgoingMessage: ~Copyable {
     /// Ends our side of an upgraded stream, after the bytes that wait.
     public mutating func finish() { if stage == .tunnel { end() } }
 
-    /// Frees the buffer if it is empty.
-    public mutating func releaseBuffers() { waiting.releaseIfEmpty() }
+    /// Frees the buffer if it is empty, and shrinks it if it is half empty.
+    public mutating func releaseBuffers() { waiting.releaseSpare() }
 
     /// Sends what waits, as far as the windows allow.
     public mutating func flush() {

@@ -13,8 +13,6 @@ final class Downloads: AfterTurn {
     private static let reservationBytes = YamuxLimits.initialWindowBytes
     /// A service that is slow to answer must not make room for another wave of requests each second.
     private static let reservationTime = Duration.seconds(3)
-    /// One paused video must not take a browser's only place.
-    private static let placesWhileShort = 2
     private static let interval = Duration.milliseconds(250)
     private static let longWait = Duration.seconds(1)
 
@@ -26,6 +24,8 @@ final class Downloads: AfterTurn {
     private var holding: [ObjectIdentifier: HTTP2Client] = [:]
     private var changed: Set<ObjectIdentifier> = []
     private var reservingEndpoints = 0
+    /// The sum of all gates. It counts as reserved.
+    private var heldBytes = 0 { didSet { counters[.reservedBytes] += heldBytes - oldValue } }
     private lazy var timer = CallbackTimer(loop) { [unowned self] in reviewAll() }
 
     init(_ port: ProxyPort, memory: MemoryGuard) {
@@ -37,11 +37,19 @@ final class Downloads: AfterTurn {
 
     /// The places of each connection and endpoint. Nil while there is enough memory.
     private var places: Int? {
+        var expected = memory.level
+        expected.own += counters[.reservedBytes]
+        guard expected.own > expected.share(at: .wait) else { return nil }
+        expected.others = bytesOfSiblings
+        return memory.level.places(expecting: expected)
+    }
+
+    private var bytesOfSiblings: Int { memory.siblings.reduce(0) { $0 + $1[.heldBytes] + $1[.reservedBytes] } }
+
+    private var mayHoldMore: Bool {
         var level = memory.level
-        level.own += counters[.reservedBytes]
-        guard level.own > level.share(at: .wait) else { return nil }
-        level.others = memory.siblings.reduce(0) { $0 + $1[.heldBytes] + $1[.reservedBytes] }
-        return level.hasReached(.wait) ? Self.placesWhileShort : nil
+        level.others = bytesOfSiblings
+        return level.hasRoom(besideHeldRequests: heldBytes)
     }
 
     /// Whether the endpoint has so little that its visitors need not wait for others.
@@ -51,8 +59,8 @@ final class Downloads: AfterTurn {
         return bytes < memory.level.share(at: .wait) / endpoints / 2
     }
 
-    /// Returns true if the request must wait. Its ticket resumes it.
-    func delays(_ client: ProxyConnection, to endpoint: Endpoint?) -> Bool {
+    /// Returns true if the request must wait. Its ticket resumes it. Throws if too many wait already.
+    func delays(_ client: ProxyConnection, to endpoint: Endpoint?) throws(HTTPError) -> Bool {
         // A trusted proxy carries many visitors.
         guard let endpoint, let connection = client.http2?.client, client.forwarding != .extend else { return false }
         connection.gate.lastEndpoint = endpoint
@@ -62,7 +70,11 @@ final class Downloads: AfterTurn {
             return false
         }
         if client.isLongLived { return false }
+        // A connection's first request may find a place at once.
+        guard connection.gate.heldSince == nil || mayHoldMore else { throw port.overload.refusal(for: .memory) }
+        let before = connection.gate.heldBytes
         connection.gate.hold(client, for: endpoint.name, at: loop.now)
+        heldBytes += connection.gate.heldBytes - before
         counters.count(overload: .requestsHeld)
         holding[ObjectIdentifier(connection)] = connection
         review(connection)
@@ -109,10 +121,12 @@ final class Downloads: AfterTurn {
     override func run() {
         for id in exchange(&changed, with: []) {
             guard let connection = holding[id] else { continue }
+            let before = connection.gate.heldBytes
             connection.gate.release(connection, places: { self.places }) { ticket in
                 if let client = ticket.client, let endpoint = client.request.target.endpoint { reserve(for: client, at: endpoint) }
                 ticket.resume()
             }
+            heldBytes += connection.gate.heldBytes - before
             guard let since = connection.gate.heldSince else {
                 holding[id] = nil
                 continue

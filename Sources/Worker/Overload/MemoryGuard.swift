@@ -59,7 +59,8 @@ final class MemoryGuard: AfterTurn {
     /// Call it every few seconds.
     func review() {
         loop.afterTurn(self)
-        guard peak - level.own >= Self.trimBytes else { return }
+        // While transfers come and go, buffers of all sizes leave holes in the heap.
+        guard peak - level.own >= Self.trimBytes || level.hasReached(.cutStalled) else { return }
         // The buffers of finished streams are freed a few seconds late, so one trim is not enough.
         peak = (peak + level.own) / 2
         Heap.returnFreePages()

@@ -33,6 +33,20 @@ struct MemoryLevel {
 
     func hasReached(_ step: Step) -> Bool { excess(over: step) > 0 }
 
+    /// How many downloads of one endpoint an HTTP/2 connection may run. Nil sets no limit. `expected`: the level with all reservations.
+    func places(expecting expected: MemoryLevel) -> Int? {
+        guard expected.hasReached(.wait) else { return nil }
+        // Reservations alone stop nobody, because a slow service may send only small responses.
+        if hasReached(.wait), expected.hasReached(.refuseHolders) { return 0 }
+        // One paused video must not take a browser's only place.
+        return 2
+    }
+
+    /// Whether another request may wait for a place. Those that wait must leave room for the downloads ahead of them.
+    func hasRoom(besideHeldRequests bytes: Int) -> Bool {
+        bytes < share(at: .wait) || bytes + excess(over: .cutStalled) <= 0
+    }
+
     /// How many bytes the worker may receive before it must measure again. Its sockets and the other workers fill up meanwhile.
     var bytesUntilCensus: Int { max(1 << 20, (budget - own - others) / workers / 8) }
 

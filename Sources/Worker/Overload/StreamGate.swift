@@ -1,5 +1,5 @@
 // While memory is short, an HTTP/2 connection runs only a few downloads of each endpoint at once. The others wait before they reach the
-// agent, where they hold nothing.
+// agent, where they hold only their heads.
 //
 // A browser sends all its requests before any response arrives. So a request takes a place when it starts. It keeps the place while it
 // holds bytes; event streams and long polls give it up after a second.
@@ -15,11 +15,15 @@ final class StreamGate {
     private static let smallBytes: UInt64 = 32_768
     /// More than the scripts and styles that a page loads before its photos.
     private static let smallResponsesMin = 100
+    /// What a request's objects take. Its head is kept twice besides.
+    private static let requestBytes = 4_096
 
     /// The endpoint of the latest request. It is charged for the connection's own buffers.
     var lastEndpoint: Endpoint?
     private var smallResponses = 0
-    private var held: [(ticket: Ticket, endpoint: String)] = []
+    private var held: [(ticket: Ticket, endpoint: String, bytes: Int)] = []
+    /// The memory of the held requests.
+    private(set) var heldBytes = 0
     /// When something ahead of the held requests last moved.
     private var progress = (mark: UInt64(0), since: Instant.never)
     /// Since when requests are held without a break.
@@ -37,7 +41,9 @@ final class StreamGate {
             heldSince = now
             progress.since = now
         }
-        held.append((Ticket(client), endpoint))
+        let bytes = Self.requestBytes + 2 * client.keptBytes
+        held.append((Ticket(client), endpoint, bytes))
+        heldBytes += bytes
     }
 
     /// Starts the requests for which there is a place. `places`: nil if memory is no longer short.
@@ -60,6 +66,7 @@ final class StreamGate {
                 held.append(request)
             }
         }
+        heldBytes = held.reduce(0) { $0 + $1.bytes }
         if held.isEmpty { heldSince = nil }
     }
 

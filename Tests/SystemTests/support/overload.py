@@ -95,9 +95,34 @@ def browser(node, window=6 << 20, timeout=PATIENCE):
     return client
 
 
+def listen_queue(address):
+    """How many connections are in the kernel's queue of a port, and how many fit."""
+    return tuple(map(int, subprocess.check_output(["ss", "-Hltn", "src", f"{address[0]}:{address[1]}"]).split()[1:3]))
+
+
 def unaccepted(address):
-    """The connections in the kernel's queue of a port."""
-    return int(subprocess.check_output(["ss", "-Hltn", "src", f"{address[0]}:{address[1]}"]).split()[1])
+    return listen_queue(address)[0]
+
+
+@contextlib.contextmanager
+def slowed(node):
+    """The workers get a few milliseconds of CPU time ten times a second, as under a small quota."""
+    workers = node.workers()
+    over = threading.Event()
+
+    def run():
+        while not over.is_set():
+            with frozen(workers):
+                over.wait(0.1)
+            let_run(workers, 0.001)
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(run)
+        try:
+            yield
+        finally:
+            over.set()
+            running.result()
 
 
 class AnswerOrder:
@@ -121,6 +146,14 @@ class AnswerOrder:
 
 def cpu_seconds(pids):
     return sum(int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) for pid in pids) / 1e9
+
+
+def let_run(pids, seconds):
+    """Waits until the processes have used this much CPU time, or seem idle."""
+    enough = cpu_seconds(pids) + seconds * SLOW
+    deadline = time.monotonic() + 0.1 * SLOW
+    while cpu_seconds(pids) < enough and time.monotonic() < deadline:
+        time.sleep(0.001)
 
 
 @contextlib.contextmanager
@@ -149,10 +182,7 @@ def spike(node):
     def run():
         while not over.is_set():
             send_wave()
-            enough = cpu_seconds(workers) + 0.006 * SLOW
-            deadline = time.monotonic() + 0.1 * SLOW
-            while cpu_seconds(workers) < enough and time.monotonic() < deadline:
-                time.sleep(0.001)
+            let_run(workers, 0.006)
 
     with answers, ThreadPoolExecutor(1) as pool:
         running = pool.submit(run)
