@@ -51,13 +51,31 @@ static bool client_prepare(ctls_session *session, const char *name) {
     return true;
 }
 
+/* SSL_set_wfd asks the kernel for its TLS module. A kernel without it is asked only once a second, so it can still be loaded later. */
+static bool socket_attach(SSL *ssl, int descriptor) {
+    static _Thread_local time_t missing_at = -1;
+    time_t now = time(NULL);
+    if (now != missing_at) {
+        errno = 0;
+        bool is_attached = SSL_set_wfd(ssl, descriptor) == 1;
+        if (errno == ENOENT) missing_at = now;
+        return is_attached;
+    }
+    BIO *socket = BIO_new(BIO_s_socket());
+    if (socket == NULL) return false;
+    BIO_set_fd(socket, descriptor, BIO_NOCLOSE);
+    SSL_set0_wbio(ssl, socket);
+    kernel_tls_forbid(ssl);
+    return true;
+}
+
 ctls_session *ctls_session_create(ctls_context *context, int descriptor, const char *name) {
     ERR_clear_error();
     ctls_session *session = calloc(1, sizeof *session);
     if (session == NULL) return NULL;
     session->context = context;
     session->ssl = SSL_new(context->library);
-    bool fits = session->ssl != NULL && SSL_set_wfd(session->ssl, descriptor) == 1 && wire_attach(session);
+    bool fits = session->ssl != NULL && socket_attach(session->ssl, descriptor) && wire_attach(session);
     if (fits) {
         SSL_set_app_data(session->ssl, session);
         if (context->is_server) SSL_set_accept_state(session->ssl);

@@ -146,9 +146,11 @@ final class ConnectionTable {
     }
 
     private func begin(_ channel: Channel, _ listener: ListenerKind, isMoved: Bool) {
+        telemetry.connectionOpened(listener, isMoved: isMoved)
+        // A socket keeps the options that its first worker gave it.
+        if isMoved { return }
         channel.setNoDelay()
         channel.limitUnsent()
-        telemetry.connectionOpened(listener, isMoved: isMoved)
     }
 
     /// Serves a connection that is counted, and whose client is known.
