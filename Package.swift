@@ -66,6 +66,11 @@ let releaseLinking = Context.environment["PIKO_STATIC"] == "1" ? "-static-execut
 /// Keeps the agent small, because it also runs on small devices.
 let agentLinking: [String] = ["-Xlinker", "--icf=safe", "-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
 
+/// PIKO_RELOCATIONS=1 lets `perf/layout` move the worker's code. Linux ignores `wxneeded`, which only reserves a program header.
+let workerLinking: [String] =
+    Context.environment["PIKO_RELOCATIONS"] == "1"
+    ? ["-use-ld=lld"] + ["--emit-relocs", "-znow", "-znostart-stop-gc", "-zwxneeded"].flatMap { ["-Xlinker", $0] } : []
+
 /// A program: its target is imported by its tests with `@testable`.
 func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {
     .executableTarget(
@@ -156,7 +161,8 @@ let package = Package(
             [
                 "Authentication", "Base", "CAssets", "Config", "Control", "Crypto", "Datagrams", "Documents", "Fleet", "HelperJobs", "JSON",
                 "Memory", "Reactor", "ServerSettings", "Telemetry", "Text", "Transport", "Wire",
-            ]),
+            ],
+            linking: workerLinking),
         library(
             "Agent",
             [

@@ -29,6 +29,10 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --system --add safe.directory '*'
+      # perf/layout gets Valgrind from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: script/release --output /tmp/release
       - uses: actions/upload-artifact@v6
         with:

@@ -104,6 +104,16 @@ class Debian:
                 check_request(host, lambda: f"server: {server_log()}\nagent: {agent_log()}")
 
 
+def check_worker_file(release: Release, folder: Path) -> None:
+    """perf/layout rewrites the worker, and the packages strip it afterwards."""
+    [tarball] = release.folder.glob("piko-*-linux-*.tar.gz")
+    run("tar", "-C", folder, "-xf", tarball, "--strip-components=2", f"piko-{release.version}/bin/piko-worker")
+    headers = run("readelf", "-lW", folder / "piko-worker")
+    is_hardened = all(word in headers for word in ("DYN (", "GNU_RELRO", "GNU_STACK")) and "RWE" not in headers
+    expect(is_hardened, "the worker is position-independent, with RELRO and no writable code", headers)
+    expect("starting at offset 64\n" in headers, "Linux before 5.18 finds the worker's program headers", headers)
+
+
 def wait_ready(host: Host, logs: Callable[[], str]) -> None:
     wait_until(lambda: host.status(ADMIN, "/ready") == 200, 60, f"{host.name}: the server is ready", logs)
 
@@ -210,6 +220,8 @@ def main() -> None:
     release = Release(folder)
     step("checksums")
     check_files(release)
+    with part("worker"):
+        check_worker_file(release, work)
     with part("charts"):
         check_charts(release)
     engine, network = Engine(work), Network()

@@ -1,0 +1,54 @@
+"""A node and an agent that run under callgrind."""
+
+from argparse import Namespace
+from pathlib import Path
+
+from . import callgrind, loads
+from .deployment import DOMAIN, Deployment
+from .processes import Program
+from .production import Figures
+from .systems import Bench, System
+
+SECONDS = 2
+# These open the data connections, whose handshakes must not count.
+WARM_REQUESTS = 4_000
+
+
+class Counted(Deployment):
+    def __init__(self, *callgrind_flags: str) -> None:
+        super().__init__(Namespace(workers=1))
+        self.flags = ["--instr-atstart=no", "--trace-children=yes", "--trace-children-skip=*/piko", *callgrind_flags]
+
+    def launch(self, bench: Bench, command: str, *words: object) -> Program:
+        counter = [*callgrind.prefix(bench.folder), *self.flags]
+        own = [bench.binaries / "piko-supervisor"] if command == "server" else [bench.binaries / "piko-agent", command]
+        program: Program = bench.start(f"piko-{command}", [*counter, *own, *words, "--io-backend", "epoll"])
+        return program
+
+    def start(self, bench: Bench) -> System:
+        # Valgrind makes system calls that a worker may not.
+        server, state, port = self.start_first_node(bench, "--server.seccomp=false")
+        agent = self.start_agent(bench, "ada", state, f"https://127.0.0.1:{port}")
+        return System("piko-default", port, {"server": server, "agent": agent}, "https")
+
+
+def counted_pids(system: System) -> dict[str, int]:
+    [worker] = [pid for pid in system.roles["server"].members if b"piko-worker" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+    return {"worker": worker, "agent": system.roles["agent"].pid}
+
+
+def read_counts(bench: Bench, system: System) -> Figures:
+    return {role: callgrind.instructions(bench.folder, pid) for role, pid in counted_pids(system).items()}
+
+
+def visit(bench: Bench, system: System, kind: str, connections: int) -> list[object]:
+    return [bench.tools / "browsers", system.port, kind, connections, 1, SECONDS, 0, "ada-", DOMAIN]
+
+
+def warm(bench: Bench, system: System) -> None:
+    """Runs a larger load than those that count. Valgrind is much faster until it counts."""
+    requests = 0
+    while requests < WARM_REQUESTS:
+        requests += loads.sampled(visit(bench, system, "pages", 12), system)[0]["total"]
+    for pid in counted_pids(system).values():
+        callgrind.command(pid, "instrumentation", "on")
