@@ -14,7 +14,7 @@ from support import joined as joining
 from support.api import Api, new_key
 from support.domain import certificate, own_certificate, piko, succeeds
 from support.joined import DEADLINE, DOMAIN, JoinedCluster, joined  # noqa: F401
-from support.releases import VERSION_0_6_0, built
+from support.releases import VERSION_0_6_0, VERSION_0_7_0, built
 from support.tokens import bearer
 
 HOST = f"admin.{DOMAIN}"
@@ -310,37 +310,19 @@ def test_a_server_without_a_domain(new_node, tmp_path):
 
 @pytest.mark.soak
 def test_a_mixed_cluster_and_the_way_back(joined, monkeypatch):  # noqa: F811
-    earlier = built(VERSION_0_6_0)
-    cluster = joined(2)
-    first, second = cluster.nodes
+    with monkeypatch.context() as patch:
+        patch.setattr(joining, "BIN", built(VERSION_0_6_0))
+        first, second = joined(2).nodes
+
+    def change(node, programs):
+        return node.run("upgrade", "--binary", programs / "piko")
+
+    assert change(first, BIN).returncode == 0
+    wait_until(lambda: "upgrade it first" in first.apply({"admin": {"host": HOST}}).stderr, DEADLINE)
+    assert "can go back only to 0.7.0" in change(first, built(VERSION_0_6_0)).stderr
+    assert change(second, BIN).returncode == 0
+    wait_until(lambda: "+hosting" in str(first.status(f"gossip/nodes/{second.id}")), DEADLINE)
     fields = bearer(new_key(first.control[1]))
-
-    def change(programs, mark):
-        done = second.run("upgrade", "--binary", programs / "piko")
-        assert done.returncode == 0, done
-        wait_until(lambda: ("+hosting" in str(first.status(f"gossip/nodes/{second.id}"))) == mark, DEADLINE)
-
-    change(earlier, mark=False)
-    assert "upgrade it first" in first.apply({"admin": {"host": HOST}}).stderr
-    change(BIN, mark=True)
     set_host(first)
-    assert second.get(HOST, "/api/v1/users", headers=fields).status == 200
-
-    refusal = second.run("upgrade", "--binary", earlier / "piko").stderr
-    assert "(reinstall that version if needed) to remove it: echo 'admin.host: null'" in refusal
-    succeeds("server", "apply", "-", *first.control, stdin="admin.host: null\n")
-    change(earlier, mark=False)
-
-    # The same with all new settings, and the command of docs/upgrading.md.
-    change(BIN, mark=True)
-    set_host(first)
-    assert first.apply({"events": {"ignore": ["ada-*"], "format": "text"}}).returncode == 0
-    assert second.run("upgrade", "--binary", earlier / "piko").returncode == 1
-    [removal] = re.findall(r"^echo '(.*)' \| piko server apply -$", (ROOT / "docs/upgrading.md").read_text(), re.MULTILINE)
-    succeeds("server", "apply", "-", *first.control, stdin=removal)
-    change(earlier, mark=False)
-    second.server.kill()
-    monkeypatch.setattr(joining, "BIN", earlier)
-    second.start()
-    cluster.settle()
-    assert first.apply({"proxy": {"timeout": "9s"}}).returncode == 0
+    assert change(second, built(VERSION_0_7_0)).returncode == 0
+    wait_until(lambda: second.get(HOST, "/api/v1/users", headers=fields).status == 200, DEADLINE)

@@ -89,11 +89,7 @@ final class SharedSettings: NodeFeature {
 
     var capabilityUses: [CapabilityUse] {
         Capability.needed(by: recorded?.bundle.values ?? SettingValues()).map { key, capability in
-            let isInList = SettingsBundle.field(of: key) != key
-            let remedy = isInList ? "remove it with piko server apply" : "remove it: echo '\(key): null' | piko server apply -"
-            var use = CapabilityUse(capability: capability, fault: "can't read shared settings with \(key)", key: key)
-            if capability.release == Release.allCases.last { use.remedy = remedy }
-            return use
+            CapabilityUse(capability: capability, fault: "can't read shared settings with \(key)")
         }
     }
 

@@ -9,10 +9,6 @@ struct CapabilityUse {
     let capability: Capability
     /// What an older version does with it. Follows "the other version".
     let fault: String
-    /// How to do without it. Follows "first". Nil if every version that a node can go back to has the capability.
-    var remedy: String?
-    /// The shared setting, if it is one.
-    var key: String?
 }
 
 /// Names an older node that comes later, and refuses a rollback.
@@ -43,15 +39,6 @@ final class CapabilityWatch: NodeFeature {
     func objection(toProgram report: JSONValue) -> String? {
         let program = TrialReport(json: report)
         guard let use = uses().first(where: { !program.supports($0.capability) }) else { return nil }
-        return "the other version \(use.fault)" + (use.remedy.map { "; first \($0)" } ?? "")
-    }
-
-    /// An older program fails its trial run at a setting that it does not know, so it gives no report. This adds the remedy.
-    static func explaining(_ failure: String, uses: [CapabilityUse]) -> String {
-        let words = failure.split { $0 == " " || $0 == "\"" }.map(String.init)
-        let use = uses.first { $0.key.map(words.contains) == true }
-        guard words.contains("unknown"), let remedy = use?.remedy else { return failure }
-        // The older command may be installed by now, and it cannot read the setting either.
-        return "\(failure); to go back, first use piko \(BuildInfo.version) (reinstall that version if needed) to \(remedy)"
+        return "the other version \(use.fault)"
     }
 }

@@ -61,10 +61,10 @@ final class Upgrader {
             let task = UpgradeTask(parts, supervisor: supervisor, worker: worker) { [unowned self] result in
                 switch result {
                 case .failure(let error):
-                    upgradeFailed(CapabilityWatch.explaining(error.description, uses: features.flatMap { $0.capabilityUses }), reply)
-                case .success(let report) where !TrialReport(json: report).supports(.access):
+                    upgradeFailed(error.description, reply)
+                case .success(let report) where !TrialReport(json: report).supports(.adminHost):
                     let version = report["version"]?.string ?? "?"
-                    upgradeFailed("version \(version) is too old; a node can go back only to 0.6.0 (docs/upgrading.md)", reply)
+                    upgradeFailed("version \(version) is too old; a node can go back only to 0.7.0 (docs/upgrading.md)", reply)
                 case .success(let report):
                     if let reason = features.compactMap({ $0.objection(toProgram: report) }).first { return upgradeFailed(reason, reply) }
                     handOver(to: supervisor, worker: worker, report: report, reply)
