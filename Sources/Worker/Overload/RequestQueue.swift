@@ -16,8 +16,9 @@ final class RequestQueue: AfterTurn {
     private static let arrivalsPerTurnMax = 512
     /// At least one in this many arrivals starts, or reading a flood would take all the time.
     private static let arrivalsPerStart = 4
-    /// Its pings and window updates wait too.
-    private static let pauseMax = Duration.seconds(5)
+    /// A paused connection's pings and window updates wait too. So each sweep reads one that has waited for this long. Reading all of
+    /// them would spend the time on cancelled requests after all.
+    private static let longPause = Duration.seconds(5)
     private static let countMax = 16_384
     private static let sweepInterval = Duration.milliseconds(250)
     /// More connections would only lengthen a queue that is this old.
@@ -76,7 +77,7 @@ final class RequestQueue: AfterTurn {
         state.turn = now
         state.seen &+= 1
         if state.seen.isMultiple(of: Self.sampleEvery) { state.lateness.add(wait(of: client), at: now) }
-        let keepsUp = waiting.isEmpty && now >= state.lateness.lateUntil && state.arrivals <= Self.arrivalsPerTurnMax
+        let keepsUp = waiting.isEmpty && paused.isEmpty && now >= state.lateness.lateUntil && state.arrivals <= Self.arrivalsPerTurnMax
         if !keepsUp, enqueue(client, of: Party(endpoint: endpoint?.name, port)) { return true }
         state.started &+= 1
         return false
@@ -146,7 +147,9 @@ final class RequestQueue: AfterTurn {
         let limit = port.context.settings.routingTimeout
         nextSweep = now + Self.sweepInterval
         if waiting.hasLongWait(at: now) || paused.hasLongWait(at: now) { port.overload.noteShortage(of: .cpu) }
-        for entry in paused.takeOldest(while: { now - $0.since >= Self.pauseMax }) { entry.element.isPaused = false }
+        var isFirst = true
+        let overdue = paused.takeOldest { now - $0.since >= Self.longPause && exchange(&isFirst, with: false) }
+        overdue.first?.element.isPaused = false
         let over = waiting.takeOldest { $0.element.client == nil || limit > .zero && now - $0.since >= limit }
         for entry in over { entry.element.refuse(for: .cpu) }
     }
