@@ -26,6 +26,8 @@ from .visitors import Visitors
 
 DOMAIN = "piko.localhost"
 ENDPOINTS = 8
+# Programs start slowly under Valgrind.
+START_SECONDS = 90
 # These requests only open the connections between the hops.
 WARM_REQUESTS = 15_000
 # New connections land at other workers, so no lucky placement decides a figure.
@@ -85,7 +87,7 @@ class Deployment:
         flags = ["--server.state-dir", folder, "--server.control-socket", folder.with_suffix(".sock"), "--grace-period", "1s"]
         flags += ["--server.workers", self.options.workers, "--admin.bind-addr", f"127.0.0.1:{free_port()}"]
         node = self.launch(bench, "server", *words, *flags)
-        node.wait_for('"server ready"')
+        node.wait_for('"server ready"', timeout=START_SECONDS)
         return node
 
     def start_agent(self, bench: Bench, user: str, state: Path, url: str, **keys: object) -> Program:
@@ -98,7 +100,7 @@ class Deployment:
         path = bench.folder / f"agent-{bench.started}.yaml"
         path.write_text(json.dumps(config, indent=1))
         agent = self.launch(bench, "agent", "start", "--config.path", path, "--grace-period", "1s")
-        agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS}}}')
+        agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS}}}', timeout=START_SECONDS)
         return agent
 
     def start_first_node(self, bench: Bench, *words: object) -> tuple[Program, Path, int]:
