@@ -319,6 +319,7 @@ def test_a_mixed_cluster_and_the_way_back(joined, monkeypatch):  # noqa: F811
 
     assert change(first, BIN).returncode == 0
     wait_until(lambda: "upgrade it first" in first.apply({"admin": {"host": HOST}}).stderr, DEADLINE)
+    first.server.expected_errors.append("not upgraded")
     assert "can go back only to 0.7.0" in change(first, built(VERSION_0_6_0)).stderr
     assert change(second, BIN).returncode == 0
     wait_until(lambda: "+hosting" in str(first.status(f"gossip/nodes/{second.id}")), DEADLINE)
