@@ -363,19 +363,24 @@ def test_a_new_upload_keeps_its_receive_buffer_while_memory_is_short(start, shar
 def test_an_agent_whose_data_earns_no_window_still_hears_from_the_server(start, tunnel, stack):
     """Its own ping could be stuck behind that data."""
     node = start()
-    ends = []
+    new_pings = []
 
     async def trickle(stream):
         await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n")
-        for _ in range(16):
+        pings = agent.session.pings_received
+        await agent.session.ping()
+        before = len(pings)
+        # Any other frame of the server restarts its 3 s. All pieces together stay below half a window.
+        for _ in range(24):
             await stream.write(bytes(5_000))
-            await asyncio.sleep(0.25)
-        ends.append(len(agent.session.pings_received))
+            await asyncio.sleep(0.75)
+            if len(pings) > before:
+                break
+        new_pings.append(len(pings) - before)
 
     agent = tunnel(node, trickle, "busy")
     download(stack, node.proxy)
-    before = len(agent.session.pings_received)
-    assert wait_until(lambda: ends, PATIENCE)[0] > before
+    assert wait_until(lambda: new_pings, PATIENCE) != [0]
 
 
 def test_unread_responses_of_closed_connections_cost_no_neighbour(start, share, stack):

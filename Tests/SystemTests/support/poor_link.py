@@ -6,6 +6,7 @@ import json
 import random
 import socket
 import socketserver
+import subprocess
 import threading
 import time
 
@@ -136,6 +137,8 @@ class Router:
         for number, side in enumerate((host, device), 1):
             side.run("ip", "address", "add", f"10.88.0.{number}/24", "dev", "lan")
             side.run("ip", "link", "set", "lan", "up", "gso_max_segs", 1)
+        # The kernel marks a new link as running up to a second late. Until then, the agent takes its address for lost.
+        wait_until(lambda: b"state UP" in subprocess.check_output(device.command("ip", "link", "show", "lan")), 20 * SLOW, "the link runs")
         device.run("ip", "route", "add", "default", "via", "10.88.0.1")
         host.run("sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward")
         host.run("iptables", "-t", "nat", "-A", "POSTROUTING", "-o", "cable", "-j", "MASQUERADE")
