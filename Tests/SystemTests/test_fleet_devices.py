@@ -297,6 +297,8 @@ def test_diagnose_checks_the_services_of_a_device(fleet):
     fleet.wait_reported(1)
     changed(node, "new workers")
     wait_for_generations(node, 1)
+    # A worker reports its agents in batches, so the old one may be gone first.
+    fleet.wait_reported(1)
     done = piko("fleet", "diagnose", agent.device, "--server.control-socket", node.control_socket)
     assert done.returncode == 1 and done.stdout.startswith(f"failed: {agent.device}: ") and "refused" in done.stdout.lower(), done
 
