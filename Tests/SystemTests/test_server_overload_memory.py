@@ -81,6 +81,23 @@ def fill(stack, node, size=BUDGET * 0.52):
         assert download(stack, node.proxy)[1].status == 200
 
 
+def send_page_requests(stack, node, target):
+    """A new browser asks for many files, and reads none."""
+    client = stack.enter_context(browser(node))
+    with contextlib.suppress(ConnectionError):
+        for _ in range(90):
+            client.begin(head(BUSY, target, fields=[("cookie", "c" * 3_000)]))
+
+
+def window_grows(node, host=BUSY):
+    with browser(node) as client:
+        number = client.begin(head(host, "/echo", "POST"), end=False)
+        for sent in range(16_384, 200_000, 16_384):
+            client.send(frame(DATA, 0, number, bytes(16_384)))
+            client.until(lambda: len(client.streams[number].body) == sent)
+        return sum(one.window_increment for one in client.seen(WINDOW) if one.stream_id == number) > sent
+
+
 def assert_unharmed(node):
     assert counted(node, "transfers_cut") == counted(node, "requests_refused") == 0
 
@@ -211,21 +228,22 @@ def test_a_held_request_gets_503_when_nothing_ahead_of_it_moves(start, share, st
 def test_upload_windows_grow_only_with_free_memory(start, share, stack):
     node = start()
     share(node, BUSY)
-
-    def window_grows():
-        with browser(node) as client:
-            number = client.begin(head(BUSY, "/echo", "POST"), end=False)
-            for sent in range(16_384, 200_000, 16_384):
-                client.send(frame(DATA, 0, number, bytes(16_384)))
-                client.until(lambda: len(client.streams[number].body) == sent)
-            return sum(one.window_increment for one in client.seen(WINDOW) if one.stream_id == number) > sent
-
-    assert window_grows()
+    assert window_grows(node)
     fill(stack, node)
-    assert not window_grows()
+    assert not window_grows(node)
     stack.close()
     wait_empty(node)
-    assert window_grows()
+    assert window_grows(node)
+
+
+def test_held_requests_alone_make_memory_short(start, share, stack):
+    node = start()
+    share(node, BUSY, CALM)
+    for _ in range(30):
+        send_page_requests(stack, node, "/slow/600000")
+    wait_until(lambda: not window_grows(node, CALM), 10 * SLOW, "windows stop growing", every=0.1)
+    stack.close()
+    wait_until(lambda: window_grows(node, CALM), PATIENCE, "windows grow again", every=0.1)
 
 
 @abilities.PROGRAMS["haproxy"].needed
@@ -333,12 +351,8 @@ def test_a_crowd_of_browsers_stays_within_the_limit(start, share, target, stack)
     share(node, BUSY, CALM)
     (worker,) = node.workers()
     before = resident_bytes(worker)
-    fields = [("cookie", "c" * 3_000)]
     for _ in range(100):
-        client = stack.enter_context(browser(node))
-        with contextlib.suppress(ConnectionError):
-            for _ in range(90):
-                client.begin(head(BUSY, target, fields=fields))
+        send_page_requests(stack, node, target)
         assert is_served(node, CALM)
         assert resident_bytes(worker) < before + LIMIT
     assert counted(node, "requests_refused") > 0

@@ -41,6 +41,13 @@ import Testing
         }
     }
 
+    @Test func heldRequestsCountTowardsAShortage() {
+        let rows = [(0, 250, false), (0, 251, true), (200, 50, false), (200, 51, true), (251, 0, true)]
+        for (used, held, isShort) in rows {
+            #expect(MemoryLevel(budget: 1_000, own: used).isShort(withHeldRequests: held) == isShort)
+        }
+    }
+
     @Test func idleDataConnectionsGrowWithWorkersAndMemory() {
         let rows = [
             (0, 2, 8_192, 1_024), (0, 32, 8_192, 512), (0, 32, 512, 128), (0, 32, 16, 64), (2_048, 32, 8_192, 64), (1, 32, 8_192, 1),

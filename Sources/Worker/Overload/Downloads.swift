@@ -25,7 +25,7 @@ final class Downloads: AfterTurn {
     private var changed: Set<ObjectIdentifier> = []
     private var reservingEndpoints = 0
     /// The sum of all gates. It counts as reserved.
-    private var heldBytes = 0 { didSet { counters[.reservedBytes] += heldBytes - oldValue } }
+    private(set) var heldBytes = 0 { didSet { counters[.reservedBytes] += heldBytes - oldValue } }
     private lazy var timer = CallbackTimer(loop) { [unowned self] in reviewAll() }
 
     init(_ port: ProxyPort, memory: MemoryGuard) {

@@ -75,7 +75,7 @@ final class MemoryGuard: AfterTurn {
         relieve(holders)
         port.telemetry.counters[.heldBytes] = level.own
         isRefusing = level.hasReached(.refuseHolders)
-        limitWindows(level.hasReached(.wait))
+        limitWindows(level.isShort(withHeldRequests: port.overload.downloads.heldBytes))
 
         // With many connections, a census takes milliseconds. A pause of the whole process must not count as its cost.
         let isWatching = level.own > level.share(at: .wait)

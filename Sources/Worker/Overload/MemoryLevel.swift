@@ -42,6 +42,9 @@ struct MemoryLevel {
         return 2
     }
 
+    /// Whether windows stop growing, and idle streams and spare buffers are freed. Each refused request leaves an idle stream.
+    func isShort(withHeldRequests bytes: Int) -> Bool { bytes + excess(over: .wait) > 0 }
+
     /// Whether another request may wait for a place. Those that wait must leave room for the downloads ahead of them.
     func hasRoom(besideHeldRequests bytes: Int) -> Bool {
         bytes < share(at: .wait) || bytes + excess(over: .cutStalled) <= 0
