@@ -119,8 +119,10 @@ class Reader:
 
         key = server.run(guide.block("server page")).partition("#key=")[2]
         forwarding = self.ada.start(guide.block("ssh -N"), ready="")
-        self.ada.await_output(f"curl -s -H 'Authorization: Bearer {key}' localhost:8002/api/v1/access", "true")
-        assert "true" not in self.ada.run("curl -fsS localhost:8002/api/v1/access")
+        access = "curl -fsS localhost:8002/api/v1/access"
+        self.ada.await_output(access, "may_change")
+        assert not json.loads(self.ada.run(access))["may_change"]
+        assert json.loads(self.ada.run(f"{access} -H 'Authorization: Bearer {key}'"))["may_change"]
         forwarding.close()
         self.expect("a stranger at the admin port", Visit(DOMAIN, port=8002), repr(ConnectionRefusedError(111, "Connection refused")))
         server.run(guide.block("status problems"))
