@@ -146,11 +146,10 @@ class Site:
                 self.wait_for_certificate(node, host)
         served = f"cluster/nodes/{self.home.id}"
         wait_until(lambda: self.other.status(served).get("endpoints") == self.home.status(served)["endpoints"], DEADLINE, "all routes")
-        direct_streams = metric(self.home, "piko_direct_streams_total")
         assert self.post(self.home, "ada-mux")
         with counted(self.other, "piko_upstreams_remote_requests_total"):
             assert self.post(self.other, "ada-mux")
-        assert metric(self.home, "piko_direct_streams_total") == direct_streams
+        assert "ada-mux" not in {line["endpoint-id"] for line in self.home.server.logged("^request$", transport="direct")}
         self.repeat_until_counted("piko_direct_streams_total", lambda: self.post(self.home, "ada-direct"))
         self.repeat_until_counted("piko_zero_copy_streams_total", self.pass_through)
         for node in self.cluster.nodes:
