@@ -316,7 +316,7 @@ class Reader:
         assert not self.first.file("/var/lib/piko").exists()
         self.third.run(guide.prose("piko nodes remove NAME").replace("NAME", self.first.name))
         assert self.requests_of_acme() >= requests > 0
-        assert self.original in self.devices("offline")
+        eventually("the lost node's device is listed", lambda: self.original in self.devices("offline"))
         self.assert_thief_is_refused()
 
     def back_up_and_restore(self):
@@ -345,7 +345,7 @@ class Reader:
         self.join(self.third, Guide("cluster"))
         self.dns.publish(self.nodes)
         assert self.requests_of_acme() > 0
-        assert self.original in self.devices("offline")
+        eventually("the lost node's device is listed", lambda: self.original in self.devices("offline"))
         assert (self.work / "pebble.log").read_text().count("Added order") == orders
         self.assert_thief_is_refused()
 
