@@ -8,8 +8,8 @@ from programs import HEAVY, Program, command_of, descriptors, is_alive, resident
 from .checks import Check, eventually
 
 ESTABLISHED, LISTENING = "01", "0A"
-# For links between workers, and for the programs that a supervisor keeps open after an upgrade.
-SPARE_DESCRIPTORS = 4
+# For links between workers. An upgraded supervisor also keeps the earlier programs open, and files that they lacked, such as server.lock.
+SPARE_DESCRIPTORS = 5
 # A listener has a session and a few idle data connections. A worker keeps connections to other nodes, at most one for each client.
 CONNECTIONS_PER_LISTENER, CONNECTIONS_PER_WORKER = 3, 16
 SPARE_MEMORY = (16 << 20) * HEAVY
