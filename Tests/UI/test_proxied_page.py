@@ -85,6 +85,7 @@ def new_browser():
 
 
 def read_and_invite(browser, name):
+    assert browser.title.startswith("Piko"), (browser.current_url, browser.text(".error-code"), browser.complaints())
     expect(browser, "nodes", "Status", "serving", "serving")
     browser.show("people")
     press(browser, "Invite")
@@ -108,7 +109,12 @@ def test_the_page_and_the_api_work_and_a_stranger_reads_nothing(pair, tmp_path, 
         browser.get(entrance)
         browser.wait(browser.find_element(By.ID, "sign-in").is_displayed, "the form for a key")
         browser.complaints()
-        browser.get(on_node(pair, LINK).strip())
+        link = on_node(pair, LINK).strip()
+        if login == "basic":
+            # Piko's own 401 can make Chromium forget the password. A person would type it again.
+            browser.get("about:blank")
+            link = link.replace(f"https://{HOST}/", entrance)
+        browser.get(link)
         read_and_invite(browser, login)
         assert browser.execute_script("return sessionStorage.length") == 0
         if login == "cookie":
