@@ -8,8 +8,8 @@ from programs import HEAVY, Program, command_of, descriptors, is_alive, resident
 from .checks import Check, eventually
 
 ESTABLISHED, LISTENING = "01", "0A"
-# For links between workers. An upgraded supervisor also keeps the earlier programs open, and files that they lacked, such as server.lock.
-SPARE_DESCRIPTORS = 5
+# For links between workers, and for the programs that a supervisor keeps open after an upgrade.
+SPARE_DESCRIPTORS = 4
 # A listener has a session and a few idle data connections. A worker keeps connections to other nodes, at most one for each client.
 CONNECTIONS_PER_LISTENER, CONNECTIONS_PER_WORKER = 3, 16
 SPARE_MEMORY = (16 << 20) * HEAVY
@@ -86,6 +86,9 @@ class Leaks:
         ends = {sockets[one][:2] for own in before.values() for _, one in own if one in sockets and sockets[one][2] != LISTENING}
         for pid, name in names.items():
             others = sorted(one for one in held[pid] if sockets.get(one) not in connections[pid])
+            # A baseline from before 0.8.0 lacks the lock. A second one is still a leak.
+            if locks := [one for one in others if one.endswith("/server.lock")]:
+                others.remove(locks[0])
             if len(others) > (first := self.baseline("descriptors", name, len(others))) + SPARE_DESCRIPTORS:
                 return f"{name} holds {len(others)} descriptors beside its connections, and began with {first}: {others}"
             if stray := [one for one in connections[pid] if one[2] != ESTABLISHED or (one[1], one[0]) not in ends]:
