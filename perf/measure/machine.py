@@ -13,7 +13,7 @@ from .processes import Failure
 from .systems import ENVOY, find_program
 
 ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS_RELEASE = "95120c977ce560ef2593bacdd016bd7e4cae240b"    # 0.7.0
+PREVIOUS_RELEASE = "a25e9129798d16ce95934ad0f29811a0f5906a76"    # 0.8.0
 PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client", "ss": "iproute2"}
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 
