@@ -63,19 +63,22 @@ func optimisedLibrary(_ name: String, _ dependencies: [String], path: String? = 
 /// with the runtime's shared libraries. `script/build-edge` asks for a program that has everything in it, OpenSSL and libc as well.
 let releaseLinking = Context.environment["PIKO_STATIC"] == "1" ? "-static-executable" : "-static-stdlib"
 
+/// Full RELRO: the loader binds every symbol at the start, and then makes their table read-only.
+let hardenedLinking: [String] = ["-Xlinker", "-zrelro", "-Xlinker", "-znow"]
+
 /// Keeps the agent small, because it also runs on small devices.
 let agentLinking: [String] = ["-Xlinker", "--icf=safe", "-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
 
 /// PIKO_RELOCATIONS=1 lets `perf/layout` move the worker's code. Linux ignores `wxneeded`, which only reserves a program header.
 let workerLinking: [String] =
     Context.environment["PIKO_RELOCATIONS"] == "1"
-    ? ["-use-ld=lld"] + ["--emit-relocs", "-znow", "-znostart-stop-gc", "-zwxneeded"].flatMap { ["-Xlinker", $0] } : []
+    ? ["-use-ld=lld"] + ["--emit-relocs", "-znostart-stop-gc", "-zwxneeded"].flatMap { ["-Xlinker", $0] } : []
 
 /// A program: its target is imported by its tests with `@testable`.
 func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {
     .executableTarget(
         name: module(name), dependencies: modules(dependencies), path: "Sources/\(name)", swiftSettings: settings(name),
-        linkerSettings: [.unsafeFlags([releaseLinking] + linking, .when(configuration: .release))])
+        linkerSettings: [.unsafeFlags([releaseLinking] + hardenedLinking + linking, .when(configuration: .release))])
 }
 
 /// The tests of one module.

@@ -114,6 +114,15 @@ def check_worker_file(release: Release, folder: Path) -> None:
     expect("starting at offset 64\n" in headers, "Linux before 5.18 finds the worker's program headers", headers)
 
 
+def check_full_relro(release: Release, folder: Path) -> None:
+    [tarball] = release.folder.glob("piko-*-linux-*.tar.gz")
+    folder.mkdir()
+    run("tar", "-C", folder, "-xf", tarball, "--strip-components=2", f"piko-{release.version}/bin")
+    for program in sorted(folder.iterdir()):
+        headers = run("readelf", "-ldW", program)
+        expect("GNU_RELRO" in headers and "BIND_NOW" in headers, f"{program.name} has full RELRO", headers)
+
+
 def wait_ready(host: Host, logs: Callable[[], str]) -> None:
     wait_until(lambda: host.status(ADMIN, "/ready") == 200, 60, f"{host.name}: the server is ready", logs)
 
@@ -222,6 +231,7 @@ def main() -> None:
     check_files(release)
     with part("worker"):
         check_worker_file(release, work)
+        check_full_relro(release, work / "programs")
     with part("charts"):
         check_charts(release)
     engine, network = Engine(work), Network()
