@@ -7,7 +7,7 @@ for folder in /run /dev/shm /etc/ssl/private /etc/nginx/conf.d /etc/nginx/sites-
     mount -n -t tmpfs tmpfs "$folder"
 done
 mkdir /run/haproxy
-cp docs/examples/gateways/nginx.conf /etc/nginx/conf.d/piko.conf
+cp docs/examples/gateways/nginx.conf /etc/nginx/sites-enabled/zz-piko
 # Debian's main file, with the settings that the example's comment names.
 {
     sed '/^events {/,/^}/d' /etc/nginx/nginx.conf

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from support.domain import own_certificate, piko, succeeds
 
 pytestmark = pytest.mark.skipif(not AUTHORITY, reason="script/check gateways builds the network")
 RECIPE = (ROOT / "docs/gateways.md").read_text().split("## One machine")[1]
+KEY = "/run/gateway.key"
 VISITOR = "10.0.0.100"
 OTHER_SITE = "www.example.com"
 TLS_LINE = re.compile(r"^\s*tls .*", re.M)
@@ -28,7 +30,8 @@ www.example.com {
 """
 NGINX_SITE = """server {
     listen 443 ssl;
-    server_name www.example.com;
+    # Its visitors use another name, and reach it as the default site.
+    server_name example.com;
     ssl_certificate /etc/ssl/private/piko.pem;
     ssl_certificate_key /etc/ssl/private/piko.pem;
     return 200 "the other site";
@@ -40,11 +43,33 @@ def block(language):
     return re.search(f"```{language}\n(.*?)```", RECIPE, re.S)[1].replace("\\\n", " ")
 
 
+def run_hook(site, certificate):
+    """Runs the manual's hook in the site's folders. The group nogroup stands in for caddy."""
+    shutil.copy(certificate, site.folder / "fullchain.pem")
+    shutil.copy(KEY, site.folder / "privkey.pem")
+    (hook,) = (text for text in re.findall("```sh\n(#!.*?)```", RECIPE, re.S) if site.name in text)
+    hook = hook.replace(f"/etc/letsencrypt/live/{DOMAIN}", str(site.folder)).replace("/etc/caddy", str(site.files))
+    subprocess.run(["sh", "-ec", hook.replace("-g caddy", "-g nogroup")], check=True, timeout=PATIENCE)
+    if site.name == "caddy":
+        subprocess.run(["cat", "piko.crt", "piko.key"], cwd=site.files, user="nobody", group="nogroup", check=True, capture_output=True)
+
+
+def check_renewal(site):
+    shared = Path("/etc/ssl/private/piko.pem")
+    site.callback(shared.write_bytes, shared.read_bytes())
+    renewed = site.folder / "renewed.crt"
+    names = ["-subj", "/CN=renewed", "-addext", f"subjectAltName=DNS:{DOMAIN},DNS:*.{DOMAIN}"]
+    subprocess.run(["openssl", "req", "-x509", "-key", KEY, "-out", renewed, *names], check=True)
+    run_hook(site, renewed)
+    visit = ["curl", "--fail", "--cacert", renewed, f"https://ada.{DOMAIN}"]
+    wait_until(lambda: subprocess.run(visit, capture_output=True).returncode == 0, PATIENCE, site.gateway.tail)
+
+
 def prepare_caddy(site):
     """Configures the other site. Returns the CA, and the file and text that add Piko."""
     file = site.files / "Caddyfile"
     file.write_text(CADDY_SITE)
-    return AUTHORITY, file, CADDY_SITE + (EXAMPLES / "one-machine.Caddyfile").read_text()
+    return AUTHORITY, file, CADDY_SITE + (EXAMPLES / "one-machine.Caddyfile").read_text().replace("/etc/caddy", str(site.files))
 
 
 def prepare_caddy_without_wildcard(site):
@@ -55,11 +80,14 @@ def prepare_caddy_without_wildcard(site):
 
 
 def prepare_nginx(site):
-    file = Path("/etc/nginx/conf.d/piko.conf")
+    file = Path(re.search("`(/etc/nginx/.*?)`", RECIPE)[1])
     example = file.read_text()
     site.callback(file.write_text, example)
-    file.write_text(NGINX_SITE)
-    return AUTHORITY, file, re.sub(r"(?m)(^upstream .*\n)+", block("text"), example) + NGINX_SITE
+    file.unlink()
+    other = Path("/etc/nginx/sites-enabled", OTHER_SITE)
+    other.write_text(NGINX_SITE)
+    site.callback(other.unlink)
+    return AUTHORITY, file, re.sub(r"(?m)(^upstream .*\n)+", block("text"), example)
 
 
 @pytest.mark.parametrize("name, prepare", [("caddy", prepare_caddy), ("caddy", prepare_caddy_without_wildcard), ("nginx", prepare_nginx)])
@@ -79,7 +107,11 @@ def test_piko_runs_beside_another_site(tmp_path, name, prepare):
 
         site.start(BIN / "piko", *shlex.split(block("sh"))[1:], *local).wait_log("server ready", PATIENCE)
         file.write_text(text)
-        site.reload_gateway()
+        has_hook = prepare is not prepare_caddy_without_wildcard
+        if has_hook:
+            run_hook(site, AUTHORITY)
+        else:
+            site.reload_gateway()
         login = succeeds("users", "invite", "ada", *site.control(1)).split()[1:]
         wait_until(lambda: site.laptop.run(*login, "--ca", authority).returncode == 0, 60, site.gateway.tail, every=1, slowest=1)
 
@@ -89,8 +121,12 @@ def test_piko_runs_beside_another_site(tmp_path, name, prepare):
         wait_until(lambda: "demo service" in visit(f"ada.{DOMAIN}"), PATIENCE, agent.tail)
         assert f"x-forwarded-for: {VISITOR}" in visit(f"ada.{DOMAIN}")
         assert visit(OTHER_SITE) == "the other site"
+        with Connection((VISITOR, 80)) as client:
+            assert client.request(target="/a?b", host=f"ada.{DOMAIN}").get("location") == f"https://ada.{DOMAIN}/a?b"
 
         site.laptop.share("tcp", "ada-db", 3000)
         forward = site.laptop.start("connect", "ada-db", "127.0.0.1:0")
         with Connection(address_of(forward.wait_log("listening")["addr"])) as client:
             assert client.request(host="localhost").status == 200
+        if has_hook:
+            check_renewal(site)
