@@ -30,7 +30,7 @@ jobs:
           persist-credentials: false
       - run: git config --system --add safe.directory '*'
       # perf/layout gets Valgrind from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3
         with:
           init-shell: none
       - run: script/release --output /tmp/release

@@ -96,6 +96,12 @@ def test_one_run_of_ci_reports_every_failure(tree):
     assert "FAILED: 'script/demo --once' 'script/test' 'script/lint' 'script/test release'" in said
 
 
+def test_ci_has_the_variables_of_a_login(tree):
+    (tree / "script/test").write_text("#!/bin/sh\nprintenv USER LOGNAME HOSTNAME LANG TERM\n")
+    run(tree, ".ci/run")
+    assert "\nada\nada\n" in run(tree, ".ci/run", USER="ada")
+
+
 def test_ci_builds_and_tests_each_set_of_programs_once(tree):
     said = run(tree, ".ci/run", PYTEST_ADDOPTS="-k test_one")
     assert [line.split()[:2] for line in (tree / "swift-calls").read_text().splitlines()] == [

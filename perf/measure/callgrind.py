@@ -11,6 +11,9 @@ VALGRIND = Path(__file__).resolve().parents[2] / ".build/valgrind"
 # Valgrind counts each byte of a `rep movsb` as an instruction.
 TUNABLES = "glibc.cpu.x86_rep_movsb_threshold=0x10000000:glibc.cpu.x86_rep_stosb_threshold=0x10000000"
 
+# Valgrind and vgdb name their pipes after these variables, and the supervisor hides them from its workers.
+SAME_ENVIRONMENT = ["env", *(f"--unset={name}" for name in ("USER", "LOGNAME", "HOST", "HOSTNAME", "TMPDIR"))]
+
 
 def install() -> None:
     if (VALGRIND / "bin/valgrind").exists():
@@ -23,11 +26,11 @@ def install() -> None:
 def prefix(folder: Path) -> list[str]:
     """The words before a command. Its profiles go into the folder."""
     options = ["-q", "--tool=callgrind", f"--callgrind-out-file={folder}/counts.%p"]
-    return ["env", f"GLIBC_TUNABLES={TUNABLES}", f"{VALGRIND}/bin/valgrind", *options]
+    return [*SAME_ENVIRONMENT, f"GLIBC_TUNABLES={TUNABLES}", f"{VALGRIND}/bin/valgrind", *options]
 
 
 def command(pid: int, *words: str) -> None:
-    subprocess.run([VALGRIND / "bin/vgdb", f"--pid={pid}", *words], check=True, capture_output=True)
+    subprocess.run([*SAME_ENVIRONMENT, VALGRIND / "bin/vgdb", f"--pid={pid}", *words], check=True, capture_output=True)
 
 
 def profiles(folder: Path, pid: int) -> list[Path]:
