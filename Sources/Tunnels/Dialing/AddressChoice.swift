@@ -7,13 +7,16 @@ package enum AddressChoice {
     case any
     /// The others follow, in case this one does not answer.
     case first(SocketAddress)
-    case except([SocketAddress])
+    /// For a session: see `NodeChoice.nearest`.
+    case nearest(home: SocketAddress? = nil, except: [SocketAddress] = [])
+    /// For a client of a server: like `any`, but an address that has failed TLS is demoted.
+    case lastGood
 
     func applied(to addresses: [Destination]) -> [Destination] {
         switch self {
-        case .any: addresses
+        case .any, .lastGood: addresses
         case .first(let wanted): [.network(wanted)] + addresses.filter { $0 != .network(wanted) }
-        case .except(let unwanted): addresses.filter { !unwanted.map(Destination.network).contains($0) }
+        case .nearest(_, let unwanted): addresses.filter { !unwanted.map(Destination.network).contains($0) }
         }
     }
 }

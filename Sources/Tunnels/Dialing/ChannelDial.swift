@@ -25,7 +25,8 @@ public struct TLSTarget {
 package final class ChannelDial {
     private let loop: Loop
     private let tunnel: ProxyTunnel?
-    private let tuning: PathTuning?
+    private let dialer: Dialer
+    private let choice: AddressChoice
     private let tls: TLSTarget?
     private let prepare: (Stream) -> Void
     private let timeout: Duration
@@ -38,6 +39,8 @@ package final class ChannelDial {
     private var turnTimer: CallbackTimer?
     /// The socket, while a proxy or TLS is being negotiated. A weak reference would slow its reference counts down for life.
     private var socket: Stream?
+    /// The address that accepted TCP. A socket no longer knows it after a reset.
+    private(set) var peer: SocketAddress?
     /// What came of the channel's bytes with the proxy's answer.
     package private(set) var early: [UInt8] = []
 
@@ -53,14 +56,16 @@ package final class ChannelDial {
         prepare: @escaping (Stream) -> Void, completion: @escaping (Result<Channel, DialError>) -> Void
     ) {
         loop = dialer.loop
-        tuning = dialer.tuning
+        self.dialer = dialer
+        // A proxy chooses the node itself.
+        self.choice = tunnel == nil ? choice : .any
         self.tunnel = tunnel
         self.tls = tls
         self.prepare = prepare
         self.timeout = timeout
         self.completion = completion
         started = SystemClock.now
-        dial = dialer.dial(timeout: timeout, to: choice) { [self] result in connected(result) }
+        dial = dialer.dial(timeout: timeout, to: self.choice) { [self] result in connected(result) }
     }
 
     /// Gives up: no completion follows.
@@ -91,6 +96,7 @@ package final class ChannelDial {
     }
 
     private func connected(_ result: Result<Stream, DialError>) {
+        peer = dial?.peer
         dial = nil
         switch result {
         case .failure(let error): finish(.failure(tunnel?.error(error) ?? error))
@@ -146,11 +152,18 @@ package final class ChannelDial {
         ) { [self] channel, failure in
             start = nil
             // Certificates are a connection's first large packets.
-            if channel == nil, loop.now - began >= Self.stallTime { tuning?.suspectSmallMTU() }
+            if channel == nil, loop.now - began >= Self.stallTime { dialer.tuning?.suspectSmallMTU() }
+            if let peer { noteHandshake(with: peer, since: began, succeeded: channel != nil) }
             if let channel { finish(.success(channel)) } else { finish(.failure(.insecure(failure))) }
         }
         start?.offersHTTP2 = tls.offersHTTP2
         start?.offersZeroCopy = tls.offersZeroCopy
+    }
+
+    private func noteHandshake(with peer: SocketAddress, since began: Instant, succeeded: Bool) {
+        guard succeeded else { return dialer.learn(for: choice) { $0.demote(peer, for: .failed, now: loop.now) } }
+        // A session's address has worked only when the node has accepted the session.
+        if case .lastGood = choice { dialer.learn(for: choice) { $0.worked(peer, since: began) } }
     }
 
     private func finish(_ result: Result<Channel, DialError>) {

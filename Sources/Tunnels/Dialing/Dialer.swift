@@ -5,7 +5,7 @@
 //
 // A name is looked up again for a dial when the last answer is older than `answerTime`; one look-up serves all dials
 // that wait for it. If the resolver fails or stays silent, the known addresses are tried, so that a name server's outage
-// does not take a service with it. The address that answered last is tried first.
+// does not take a service with it. The address that answered last is tried first, unless `NodeChoice` decides.
 
 internal import PikoBase
 package import PikoConfig
@@ -57,6 +57,14 @@ package final class Dialer {
     private let port: UInt16
     /// As found last; the address that connected last comes first.
     private var addresses: [Destination]
+    /// The same in the order of DNS.
+    private var listed: [SocketAddress] = []
+    /// What sessions and clients have learned. A node that refuses one of them may well serve the other.
+    var sessions = NodeChoice()
+    private var clients = NodeChoice()
+    /// The dial that is finding the nearest node, and those that wait for its result.
+    private var measuring: Dial?
+    private var following: [Dial] = []
     /// When `addresses` were found.
     private var resolvedAt: Instant?
     /// No name has to be looked up: `addresses` stay as they are.
@@ -101,6 +109,7 @@ package final class Dialer {
         self.port = port
         target = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
         self.addresses = addresses.map { .network($0) }
+        listed = addresses
         isLiteral = !addresses.isEmpty
     }
 
@@ -178,7 +187,15 @@ package final class Dialer {
         for dial in dials { begin(dial) }
     }
 
-    private func begin(_ dial: Dial) {
+    private func begin(_ dial: Dial, mayFollow: Bool = true) {
+        guard !dial.isOver else { return }
+        if let plan = plan(for: dial.choice) {
+            if plan.measuresDistance, mayFollow {
+                guard measuring == nil else { return following.append(dial) }
+                measuring = dial
+            }
+            return dial.begin(plan)
+        }
         let chosen = dial.choice.applied(to: self.addresses)
         let addresses = chosen.isEmpty ? self.addresses : chosen
         guard let allowed else { return dial.begin(with: addresses) }
@@ -187,14 +204,53 @@ package final class Dialer {
         dial.refuse("the address is outside the device's control.allow_addrs, or the device's own file protects its port")
     }
 
+    /// Nil if the dial simply tries `addresses` in turn.
+    fileprivate func plan(for choice: AddressChoice) -> DialPlan? {
+        guard listed.count > 1, allowed == nil else { return nil }
+        switch choice {
+        case .any, .first:
+            return nil
+        case .nearest(let home, let unwanted):
+            let wanted = listed.filter { !unwanted.contains($0) }
+            return sessions.nearest(of: wanted.isEmpty ? listed : wanted, home: home, now: loop.now)
+        case .lastGood:
+            guard listed.contains(where: { clients.isDemoted($0, now: loop.now) }) else { return nil }
+            var ordered: [SocketAddress] = []
+            for case .network(let address) in addresses { ordered.append(address) }
+            return clients.inTurn(ordered, now: loop.now)
+        }
+    }
+
+    /// Updates what dials with that choice know.
+    func learn(for choice: AddressChoice, _ update: (inout NodeChoice) -> Void) {
+        switch choice {
+        case .any, .first: break
+        case .nearest: update(&sessions)
+        case .lastGood: update(&clients)
+        }
+    }
+
+    fileprivate func ended(_ dial: Dial) {
+        guard let measuring else { return }
+        guard dial === measuring else { return following.removeAll { $0 === dial } }
+        self.measuring = nil
+        for follower in exchange(&following, with: []) { begin(follower, mayFollow: false) }
+    }
+
+    func open(_ address: Destination) throws(SystemError) -> Stream {
+        try address.open(loop, segmentBytesMax: tuning?.segmentBytesMax, unreadBytesMax: unreadBytesMax)
+    }
+
     private func forget() {
         addresses = []
+        listed = []
         resolvedAt = nil
         answered([])
     }
 
     private func remember(_ found: [SocketAddress]) {
-        // A new answer with the same addresses must not bring a demoted one forward.
+        listed = found
+        // A new answer with the same addresses must not bring a dead one forward.
         let fresh = found.map { Destination.network($0) }
         if fresh.count == addresses.count, fresh.allSatisfy(addresses.contains) { return resolvedAt = loop.now }
         let preferred = addresses.first
@@ -204,13 +260,7 @@ package final class Dialer {
     }
 
     /// Whether the name has more addresses than these.
-    func hasAddress(besides tried: [SocketAddress]) -> Bool { !isLiteral && !AddressChoice.except(tried).applied(to: addresses).isEmpty }
-
-    /// The peer at `address` has turned us away: the next dial tries it last.
-    func demote(_ address: SocketAddress) {
-        guard let index = addresses.firstIndex(of: .network(address)) else { return }
-        addresses.append(addresses.remove(at: index))
-    }
+    func hasAddress(besides tried: [SocketAddress]) -> Bool { !isLiteral && listed.contains { !tried.contains($0) } }
 
     /// `address` connected: the next dial tries it first.
     fileprivate func prefer(_ address: Destination) {
@@ -235,7 +285,12 @@ package final class Dial {
     private var deadline: CallbackTimer?
     private var stagger: CallbackTimer?
     private var redial: CallbackTimer?
+    /// Takes the place of `machine` if the dial has a plan.
+    private var race: AddressRace?
     fileprivate var choice = AddressChoice.any
+    /// The address that it has connected to.
+    private(set) var peer: SocketAddress?
+    fileprivate var isOver: Bool { completion == nil }
 
     /// How long it is before a service that has too many connections to accept is tried again.
     private static let roomWait = Duration.milliseconds(10)
@@ -251,7 +306,8 @@ package final class Dial {
 
     /// The TCP handshakes that are running.
     var ways: [NetworkWay] {
-        attempts.compactMap { attempt in
+        if let race { return race.ways }
+        return attempts.compactMap { attempt in
             guard case .network(let peer) = attempt.address else { return nil }
             return NetworkWay(local: attempt.stream.local, peer: peer)
         }
@@ -271,6 +327,24 @@ package final class Dial {
         if dialer.tuning != nil { redial = CallbackTimer(dialer.loop) { [self] in dialAgain() } }
         redial?.schedule(after: PathTuning.redialTime)
         perform(machine.handle(.start))
+    }
+
+    fileprivate func begin(_ plan: DialPlan) {
+        let stalled = { [self] () -> DialPlan in
+            dialer.learn(for: choice) { $0.stalled() }
+            return dialer.plan(for: choice) ?? plan
+        }
+        race = AddressRace(plan, dialer: dialer, stalled: stalled) { [self] result in
+            switch result {
+            case .success(let (stream, address)):
+                dialer.learn(for: choice) { $0.won(address, in: race?.plan ?? plan, now: dialer.loop.now) }
+                dialer.prefer(.network(address))
+                peer = address
+                finish(.success(stream))
+            case .failure(let error):
+                finish(.failure(.failed(error)))
+            }
+        }
     }
 
     private func dialAgain() {
@@ -308,8 +382,7 @@ package final class Dial {
 
     private func attempt(_ index: Int, more: Bool) {
         do {
-            let stream = try addresses[index].open(
-                dialer.loop, segmentBytesMax: dialer.tuning?.segmentBytesMax, unreadBytesMax: dialer.unreadBytesMax)
+            let stream = try dialer.open(addresses[index])
             let attempt = DialAttempt(dial: self, stream: stream, address: addresses[index])
             stream.delegate = attempt
             attempts.append(attempt)
@@ -339,6 +412,7 @@ package final class Dial {
         if case .first = choice {} else { dialer.prefer(attempt.address) }
         for other in attempts where other !== attempt { other.stream.closeNow() }
         attempt.stream.delegate = nil
+        if case .network(let address) = attempt.address { peer = address }
         finish(.success(attempt.stream))
     }
 
@@ -358,6 +432,7 @@ package final class Dial {
     }
 
     private func finish(_ result: Result<Stream, DialError>) {
+        if race != nil, case .failure = result { dialer.learn(for: choice) { $0.reachedNobody() } }
         let completion = self.completion
         release()
         completion?(result)
@@ -372,6 +447,8 @@ package final class Dial {
         deadline = nil
         stagger = nil
         redial.take()?.cancel()
+        race.take()?.cancel()
+        dialer.ended(self)
     }
 }
 

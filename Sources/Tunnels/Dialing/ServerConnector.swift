@@ -50,7 +50,7 @@ package struct ConnectTarget {
     /// Whether the attempt waits for its turn among the sessions to this server. Its time begins with its turn.
     var isPaced = false
     /// Ignored on the way through a proxy.
-    var addresses = AddressChoice.any
+    var addresses = AddressChoice.lastGood
     /// Whether a refusal counts only after the name's other addresses have been tried.
     var triesAllAddresses = false
 
@@ -158,7 +158,8 @@ package final class ServerConnector {
         ready = ReadyConnection(loop) { [unowned self] completion in
             guard let (dialer, tunnel) = try? way() else { return nil }
             return ChannelDial(
-                dialer, tunnel: tunnel, tls: tls, timeout: timeout, prepare: { [self] in prepare($0) }, completion: completion)
+                dialer, to: .lastGood, tunnel: tunnel, tls: tls, timeout: timeout, prepare: { [self] in prepare($0) },
+                completion: completion)
         }
     }
 
@@ -206,13 +207,20 @@ package final class ServerConnector {
     /// The configured token, if it can be read without waiting.
     package var readableToken: String? { token.file.isEmpty || FileContents.isFileOrNothing(token.file) ? try? token.read() : nil }
 
-    /// A connection for a plain request. `completion` runs once, later.
+    /// Sessions prefer the name's other addresses for a while.
+    func demote(_ address: SocketAddress, for fault: NodeChoice.Fault) { dialer.sessions.demote(address, for: fault, now: loop.now) }
+
+    /// Ends a demotion from before `start`.
+    func trust(_ address: SocketAddress, since start: Instant) { dialer.sessions.worked(address, since: start) }
+
+    /// A connection for a plain request, to the node that a session would choose. `completion` runs once, later.
     func dial(within time: Duration, completion: @escaping (Result<Channel, DialError>) -> Void) {
         var pending: AnyObject?
         let done: (Result<Channel, DialError>) -> Void = { result in withExtendedLifetime(pending.take()) { completion(result) } }
         do throws(ConfigError) {
             let (dialer, tunnel) = try way()
-            pending = ChannelDial(dialer, tunnel: tunnel, tls: tls, timeout: time, prepare: { [self] in prepare($0) }, completion: done)
+            pending = ChannelDial(
+                dialer, to: .nearest(), tunnel: tunnel, tls: tls, timeout: time, prepare: { [self] in prepare($0) }, completion: done)
         } catch {
             let timer = CallbackTimer(loop) { done(.failure(.proxy(error.description))) }
             timer.schedule(after: .zero)
@@ -317,7 +325,7 @@ package final class ConnectAttempt {
         keeper.fetchToken(from: connector) { [weak self] error in
             guard let self, completion != nil else { return }
             guard let error else { return begin() }
-            if let peer = connector.postedTo { connector.dialer.demote(peer) }
+            if error.status != nil, let peer = connector.postedTo { connector.demote(peer, for: .refused) }
             finish(.failure(error))
         }
     }
@@ -381,7 +389,7 @@ package final class ConnectAttempt {
         var tls = connector.tls
         tls?.offersZeroCopy = target.offersZeroCopy && !target.offersWebSocket
         dial = ChannelDial(
-            dialer, to: tunnel == nil ? target.addresses : .any, tunnel: tunnel, tls: tls, timeout: deadline - connector.loop.now,
+            dialer, to: target.addresses, tunnel: tunnel, tls: tls, timeout: deadline - connector.loop.now,
             prepare: { [connector] stream in connector.prepare(stream) }, completion: { [self] result in dialed(result) })
     }
 
@@ -399,12 +407,13 @@ package final class ConnectAttempt {
 
     private func dialed(_ result: Result<Channel, DialError>) {
         let early = dial?.early ?? []
+        let dialedPeer = dial?.peer
         dial = nil
         switch result {
         case .failure(let error):
             fail(error.description)
         case .success(let channel):
-            let (peer, local) = (channel.peer, channel.local)
+            let (peer, local) = (channel.peer ?? dialedPeer, channel.local)
             way = NetworkWay(local: local, peer: peer)
             let authorization: [String]
             do throws(ConfigError) {
@@ -468,7 +477,7 @@ package final class ConnectAttempt {
             // A proxy such as nginx refuses a client certificate with an HTTP status.
             connector.tls?.context.hasFailed = true
             // Another address of the name may lead to a node that takes the session.
-            if target.isPaced, let peer { connector.dialer.demote(peer) }
+            if target.isPaced, let peer { connector.demote(peer, for: failure.status == nil ? .failed : .refused) }
             if failure.status == 401, target.showsToken, let keeper = connector.keeper, keeper.enrols {
                 // The device may have slept through its token's life.
                 keeper.tokenWasRefused(token)
@@ -489,7 +498,7 @@ package final class ConnectAttempt {
         guard refusers.count < DialMachine.addressesMax, connector.dialer.hasAddress(besides: refusers) else {
             return finish(.failure(first))
         }
-        target.addresses = .except(refusers)
+        target.addresses = .nearest(except: refusers)
         deadline = connector.loop.now + min(connector.timeout, Self.otherAddressTime)
         startAnew()
     }

@@ -75,8 +75,10 @@ extension ServerConnector {
             switch result {
             case .failure(let error): completion(.failure(ConnectError(status: nil, description: error.description)))
             case .success(let channel):
-                postedTo = channel.peer
-                client.send(request, over: channel) { outcome in
+                let peer = channel.peer
+                postedTo = peer
+                client.send(request, over: channel) { [self] outcome in
+                    if case .failure = outcome, let peer { demote(peer, for: .failed) }
                     channel.close()
                     completion(outcome.mapError { ConnectError(status: nil, description: $0.description) })
                 }

@@ -88,6 +88,11 @@ package final class TunnelListener {
     /// Between which addresses the current session runs, and whether the machine prefers another address by now.
     private var way: NetworkWay?
     private var isWayOutdated = false
+    /// The connector that made the current session.
+    private var sessionConnector: ServerConnector?
+    /// The address that the next attempt prefers, because it replaces a healthy session there.
+    private var home: SocketAddress?
+    private var attemptBegan = Instant.never
     /// The last attempt's connection, if it ended with the server's refusal.
     private var refusedWay: NetworkWay?
     /// Whether another session is to replace the current one only because its server does not answer.
@@ -186,6 +191,8 @@ package final class TunnelListener {
         }
         leaveServer()
         isDoubted = false
+        // A node that only has new workers keeps its agents. Otherwise it refuses the attempt.
+        home = way?.peer
         report(.draining(server: sessionServer))
         send(.peerWentAway)
     }
@@ -208,8 +215,15 @@ package final class TunnelListener {
             $0.field("addr", sessionServer)
         }
         leaveServer()
+        demoteSilentNode()
         isDoubted = true
         send(.peerWentAway)
+    }
+
+    private func demoteSilentNode() {
+        home = nil
+        guard let way, !isWayOutdated else { return }
+        sessionConnector?.demote(way.peer, for: .silent)
     }
 
     /// The server has answered, or sent anything else.
@@ -220,6 +234,7 @@ package final class TunnelListener {
         isDoubted = false
         hasMovedOn = false
         attempts = 0
+        if let way { sessionConnector?.trust(way.peer, since: loop.now) }
         if let server = chooseServer(.back) { connector = server }
         logger.info(.client, "the server answers again") {
             $0.field("endpoint-id", endpoint)
@@ -232,6 +247,7 @@ package final class TunnelListener {
     func reconnectWithSmallSegments() {
         guard machine.isSettled else { return }
         connector.tuning.suspectSmallMTU()
+        home = way?.peer
         send(.peerWentAway)
     }
 
@@ -241,6 +257,7 @@ package final class TunnelListener {
         absent = session
         current = nil
         retire(session, closingOldest: machine.countRetired())
+        if !isDoubted { demoteSilentNode() }
         lostSession(reason: Self.noAnswer)
         return true
     }
@@ -253,6 +270,7 @@ package final class TunnelListener {
         if session === absent { absent = nil }
         if session === current {
             current = nil
+            if failure == .keepAliveTimeout, !isDoubted { demoteSilentNode() }
             lostSession(reason: failure == .keepAliveTimeout ? Self.noAnswer : Self.text(error))
         } else if let index = retired.firstIndex(where: { $0 === session }) {
             retired.remove(at: index)
@@ -315,20 +333,22 @@ package final class TunnelListener {
         guard case .webSocket(let carrier) = connection.upgraded.carrier else {
             preconditionFailure("only WebSocket was offered")
         }
+        func reject(_ error: ConnectError) {
+            carrier.close()
+            if let peer = connection.peer { connection.server.demote(peer, for: .refused) }
+            connectFailed(error)
+        }
         let isDirect = pool != nil && connection.upgraded.pool != nil && connection.upgraded.credential != nil
         if transport == .direct, !isDirect {
-            carrier.close()
-            connectFailed(ConnectError(status: 501, description: "the server does not offer the direct transport"))
-            return
+            return reject(ConnectError(status: 501, description: "the server does not offer the direct transport"))
         }
         if let tag = connection.upgraded.nodeTag, takenNodes.contains(tag) {
-            carrier.close()
-            return connectFailed(ConnectError(status: 503, description: "another tunnel of this listener reached that node first"))
+            return reject(ConnectError(status: 503, description: "another tunnel of this listener reached that node first"))
         }
-        if let error = claims?.take(connection.upgraded, server: connector.url) {
-            carrier.close()
-            return connectFailed(error)
-        }
+        if let error = claims?.take(connection.upgraded, server: connector.url) { return reject(error) }
+        if let peer = connection.peer { connection.server.trust(peer, since: attemptBegan) }
+        sessionConnector = connection.server
+        home = nil
         nodeTag = connection.upgraded.nodeTag
         if way != nil, current == nil || isDoubted { recovered() }
         if !sessionServer.isEmpty { leftovers.probe() }
@@ -479,6 +499,8 @@ package final class TunnelListener {
         if !siblings().isEmpty { target.fields.append("x-piko-avoid: \(([0] + takenNodes).map(String.init).joined(separator: ","))") }
         target.hasDigest = transport == .auto
         target.isPaced = true
+        target.addresses = .nearest(home: home.take())
+        attemptBegan = loop.now
         target.offersZeroCopy = service.isZeroCopy
         target.triesAllAddresses = !machine.outage.isLongRefusal
         if isDoubted { connector.tuning.suspectSmallMTU() }
