@@ -20,6 +20,9 @@ struct AgentNotice: Equatable {
         case givenUp(session: UInt64, listener: UInt32)
         /// The agent has nothing left of that session. `hasMoved`: it has reset the data connections, because its address changed.
         case lost(session: UInt64, hasMoved: Bool)
+        /// Rebalancing has sent the listener away, so this node refuses its next attempt.
+        case shed(listener: UInt32)
+        case shedRefused(listener: UInt32)
     }
 
     let endpoint: String
@@ -42,6 +45,8 @@ struct AgentNotice: Equatable {
             case .token(let listener, let marks, let expiry): "token/\(listener)/\(marks.key)/\(marks.subject)/\(marks.id)/\(expiry)"
             case .givenUp(let session, let listener): "given-up/\(listener)/\(session)"
             case .lost(let session, let hasMoved): "lost/\(session)/\(hasMoved ? 1 : 0)"
+            case .shed(let listener): "shed/\(listener)"
+            case .shedRefused(let listener): "shed-refused/\(listener)"
             }
         return Hex.encode(endpoint.utf8) + "/" + words
     }
@@ -67,6 +72,8 @@ struct AgentNotice: Equatable {
             kind = .token(listener: listener, marks: marks, expiry: numbers[4])
         case ("given-up", 2): kind = .givenUp(session: numbers[1], listener: listener)
         case ("lost", 2): kind = .lost(session: numbers[0], hasMoved: numbers[1] == 1)
+        case ("shed", 1): kind = .shed(listener: listener)
+        case ("shed-refused", 1): kind = .shedRefused(listener: listener)
         default: return nil
         }
     }

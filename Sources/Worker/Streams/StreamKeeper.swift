@@ -71,6 +71,8 @@ final class StreamKeeper {
         case .token(let listener, let marks, let expiry): retiredTunnels.cover(endpoint, listener: listener, marks: marks, expiry: expiry)
         case .givenUp(let session, let listener): lostSessions.givenUp(session, of: endpoint, listener: listener)
         case .lost(let session, let hasMoved): lostSessions.reported(session, of: endpoint, hasMoved: hasMoved)
+        case .shed(let listener): tunnels.noteShed(listener, of: endpoint)
+        case .shedRefused(let listener): tunnels.forgetShed(listener, of: endpoint)
         }
     }
 

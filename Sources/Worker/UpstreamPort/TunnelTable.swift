@@ -58,6 +58,7 @@ final class TunnelTable {
     let bridgesOut = BridgeCount()
     private(set) lazy var departures = Departures(loop)
     private(set) lazy var stranded = StrandedAgents(supervisor)
+    private var shedListeners = ShedListeners()
     var observer: (any TunnelObserver)?
     var streams: StreamKeeper!
     /// Called when one opened, when one ended, and when anything did that a drain may wait for.
@@ -376,8 +377,26 @@ final class TunnelTable {
         guard !admission.isDraining else { return }
         for tunnel in Array(tunnels.values.lazy.filter { !$0.wasShed && $0.session != nil }.prefix(count)) {
             tunnel.wasShed = true
+            let listener = tunnel.traits.listener
+            if tunnel.origin.isOurs, listener != 0 {
+                noteShed(listener, of: tunnel.endpoint.name)
+                siblings.tellAll(AgentNotice(tunnel.endpoint.name, .shed(listener: listener)))
+            }
             sendAway(tunnel, for: .rebalance)
         }
+    }
+
+    func noteShed(_ listener: UInt32, of endpoint: String) {
+        if !shedListeners.insert(listener, of: endpoint, now: loop.now) { telemetry.count(stream: .noticesDropped) }
+    }
+
+    func forgetShed(_ listener: UInt32, of endpoint: String) { shedListeners.remove(listener, of: endpoint, now: loop.now) }
+
+    /// True once for a listener that was shed. Its next attempt is welcome, because it may have no other node.
+    func refusesShed(_ listener: UInt32, of endpoint: String) -> Bool {
+        guard shedListeners.remove(listener, of: endpoint, now: loop.now) else { return false }
+        siblings.tellAll(AgentNotice(endpoint, .shedRefused(listener: listener)))
+        return true
     }
 
     func sendAllAway(for reason: Departures.Reason) { for tunnel in Array(tunnels.values) { sendAway(tunnel, for: reason) } }

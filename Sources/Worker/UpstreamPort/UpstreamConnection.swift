@@ -135,6 +135,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             return refuseClaim(of: endpoint, status: error.status, error.message)
         }
         terms.traits.checksVisitors = terms.offer?.offer.visitors != nil
+        if port.tunnels.refusesShed(terms.traits.listener, of: name) {
+            return respondError(HTTPError(status: 503, reason: "this node is rebalancing its agents; try another node"))
+        }
         tunnel = port.tunnels.register(self, endpoint: name, terms)
     }
 
