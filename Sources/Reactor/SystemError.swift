@@ -15,8 +15,13 @@ public struct SystemError: Error, Equatable, Sendable, CustomStringConvertible {
 
     /// For example `bind: Address already in use`. The packaged units make most folders read-only, which a shell does not show.
     public var description: String {
-        "\(call): \(SystemError.text(of: code))" + (code == EROFS ? " (under systemd, add the folder to ReadWritePaths=)" : "")
+        "\(call): \(SystemError.text(of: code))" + (code == EROFS ? " (\(Self.readOnlyAdvice))" : "")
     }
+
+    private static let readOnlyAdvice = "check the mount, and dmesg for disk errors; under systemd, add the folder to ReadWritePaths="
+
+    /// Whether nothing is at the path. After any other error, a file may be there.
+    package var isMissingFile: Bool { code == ENOENT || code == ENOTDIR }
 
     /// Whether there is nobody at the other end any more, or the socket is closed here.
     public var isPeerGone: Bool { code == EPIPE || code == ECONNRESET || code == ENOTCONN || code == EBADF }

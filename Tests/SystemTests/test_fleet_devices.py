@@ -321,7 +321,10 @@ def test_damaged_files_and_a_bad_disk_leave_a_device_reachable(fleet, web):
 
 
 MS_RDONLY = 1
-DISK_ERRORS = {"full": "No space left on device", "read-only": "Read-only file system (under systemd, add the folder to ReadWritePaths=)"}
+DISK_ERRORS = {
+    "full": "No space left on device",
+    "read-only": "Read-only file system (check the mount, and dmesg for disk errors; under systemd, add the folder to ReadWritePaths=)",
+}
 
 
 def fill(folder):
