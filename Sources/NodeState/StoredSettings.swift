@@ -65,6 +65,10 @@ package struct StoredSettings {
         } catch {
             throw ConfigError("server.state_dir: \(error)")
         }
+        // The records supply the shared settings again, but nothing else has the node's own, and they may guard its ports.
+        if bytes.isEmpty, name == Self.nodeName {
+            throw ConfigError("\(path): is empty, so this node's settings are lost; move the folder away, and restore or join again")
+        }
         return try SettingValues(ConfigFile(name: path, bytes: bytes))
     }
 

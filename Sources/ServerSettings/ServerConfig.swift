@@ -243,14 +243,12 @@ public struct ServerConfig: Configuration {
     public mutating func readFiles<Failure: Error>(
         _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
     ) throws(ConfigError) {
-        try cluster.gossip.readKeys(read)
+        let zeroed = try ZeroedKeys.readKeys(of: &self, read)
+        unread += zeroed
         try proxy.visitors.readFiles(read)
         try rules.readFiles(read)
         try fleet.readFiles(read)
         try acme.readFiles(read)
-        try proxy.auth.readFiles("proxy.auth", read)
-        try upstream.auth.readFiles("upstream.auth", read)
-        try admin.auth.readFiles("admin.auth", read)
         if !server.revokedTokensFile.isEmpty {
             var isBlank = false
             do throws(ConfigError) {

@@ -5,6 +5,10 @@ import PikoBase
 /// A file with one secret or key in it.
 public enum SecretFile {
     package static let bytesMax = 65_536
+    package static let zeroedText = "holds only zeros, so it is damaged; restore it from another machine or a backup"
+
+    /// A crash or a failing disk leaves such a file. To HMAC, it is the empty key.
+    package static func isZeroed(_ secret: String) -> Bool { !secret.isEmpty && secret.utf8.allSatisfy { $0 == 0 } }
 
     /// The text of the file without the white space around it, whatever it was saved as. `key` is for messages.
     public static func read<Failure: Error>(
@@ -18,6 +22,7 @@ public enum SecretFile {
         }
         guard let text = text(bytes) else { throw ConfigError("\(key): \(file): is not text; save it as UTF-8") }
         if text.isEmpty { throw ConfigError("\(key): \(file): is empty") }
+        if isZeroed(text) { throw ConfigError("\(key): \(file): \(zeroedText)") }
         return text
     }
 

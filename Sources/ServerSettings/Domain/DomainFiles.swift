@@ -46,7 +46,8 @@ public struct DomainFiles: Sendable {
     ) throws(ConfigError) -> [UInt8]? {
         var gossip = config.cluster.gossip
         try gossip.readKeys(read)
-        return gossip.secretKeys.first.map { Array(ClusterRule.plainKey($0).utf8) }
+        guard let key = gossip.secretKeys.first, !SecretFile.isZeroed(key) else { return nil }
+        return Array(ClusterRule.plainKey(key).utf8)
     }
 }
 

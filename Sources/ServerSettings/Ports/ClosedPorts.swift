@@ -65,7 +65,7 @@ extension ServerConfig {
     }
 
     /// A secret that is told to nobody: 256 random bits from the system.
-    fileprivate static func secretOfNobody() -> String {
+    static func secretOfNobody() -> String {
         var generator = SystemRandomNumberGenerator()
         return (0..<4).map { _ in String(generator.next(), radix: 16) }.joined(separator: "-")
     }
