@@ -67,17 +67,19 @@ enum GeneratedName {
             defer { flock(lock.raw, LOCK_UN) }
             flock(lock.raw, LOCK_EX)
             let path: String = "\(folder)/\(seedFile)"
-            if let seed: [UInt8] = try? FileContents.readFile(path, bytesMax: 2 * seedBytes), seed.count == seedBytes { return seed }
-            if FileStamp(of: path) != nil {
-                FileContents.move(path, to: path + ".damaged")
-                let note: String = "piko: \(path) is damaged or unreadable, so generated names change; it is kept as \(path).damaged\n"
+            if !FileAccess.isMissing(path) {
+                let stored: [UInt8] = try FileContents.readFile(path, bytesMax: 1 << 20)
+                // Anyone could compute the names that a zeroed seed gives.
+                if stored.count == seedBytes, stored.contains(where: { $0 != 0 }) { return stored }
+                let kept: String = FileContents.keepDamaged(path)
+                let note: String = "piko: \(path) is damaged, so generated names change; it is kept as \(kept)\n"
                 InheritedOutput.write(descriptor: 2, bytes: note.utf8Span.span)
             }
             let seed: [UInt8] = seedMark + Random.bytes(seedBytes - seedMark.count)
             try FileContents.replace(path, with: seed)
             return seed
         } catch {
-            throw ProgramError("cannot save the generated endpoint name: \(error); \(advice)")
+            throw ProgramError("cannot read or save the generated endpoint name: \(error); \(advice)")
         }
     }
 }

@@ -37,7 +37,7 @@ final class SecretLinks {
         let id = GeneratedName.letters(SHA256.hash(place.joined(separator: "\n")).prefix(16))
         let known = entries[id]?.gate
         if let known, known.link.seconds == seconds { return known }
-        let stored = file(id).flatMap(SecretLink.init(file:)).flatMap { $0.seconds == seconds && $0.isDated && !$0.hasEnded ? $0 : nil }
+        let stored = file(id).flatMap(read).flatMap { $0.seconds == seconds && $0.isDated && !$0.hasEnded ? $0 : nil }
         let link = stored ?? SecretLink(seconds: seconds)
         let gate = known ?? LinkGate(link, id: id, loop: context.loop)
         gate.link = link
@@ -51,6 +51,15 @@ final class SecretLinks {
             $0.field("until", Timestamp.text(unixSeconds: link.end))
         }
         return gate
+    }
+
+    private func read(_ file: String) -> SecretLink? {
+        if let link = SecretLink(file: file) { return link }
+        if FileStamp(of: file) != nil {
+            let kept = FileContents.keepDamaged(file)
+            context.logger.warn(.main, "the secret link's file is damaged or unreadable; share the new link") { $0.field("kept_as", kept) }
+        }
+        return nil
     }
 
     /// Corrects what the start decided by a wrong clock. `madeAt` is nil for a stored link.

@@ -119,7 +119,7 @@ def _seed() -> bytes:
                 fresh.replace(path)
         fresh.unlink(missing_ok=True)
     seed = path.read_bytes()
-    if len(seed) != SEED_BYTES:
+    if len(seed) != SEED_BYTES or not any(seed):
         raise Error(f"{path} is damaged; remove it to get new generated names, or name the endpoint")
     return seed
 

@@ -23,7 +23,10 @@ struct ConditionFile: Sendable {
     /// Takes what it can read. Returns false if the file is damaged.
     static func read(in folder: String, into book: ConditionBook, _ watched: inout WatchedTime) -> Bool {
         guard FileStamp(of: path(in: folder)) != nil else { return true }
-        guard let bytes = try? FileContents.readFile(path(in: folder), bytesMax: 32 << 20) else { return false }
+        guard let bytes = try? FileContents.readFile(path(in: folder), bytesMax: 32 << 20) else {
+            FileContents.keepDamaged(path(in: folder))
+            return false
+        }
         var isWhole = !bytes.isEmpty
         for line in CheckedLine.ranges(in: bytes) {
             guard let body = CheckedLine.body(of: line, in: bytes), let json = try? JSONValue.parse(bytes.span.extracting(body)) else {
