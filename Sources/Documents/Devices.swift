@@ -48,6 +48,9 @@ package struct DeviceView: Document {
     package var labels = Labels()
     package var allows: [String]?
     package var lastOrder: JSONValue?
+    package var isUnsaved: Bool?
+
+    package static let unsavedAdvice = "once enrolment has stopped, a restart locks such a device out; make its state_dir writable first"
 
     package init() {}
 
@@ -74,6 +77,7 @@ package struct DeviceView: Document {
         fields.map("labels", &labels)
         fields.optional("allows", &allows, "The orders that it takes.")
         fields.map("order", &lastOrder)
+        fields.optional("unsaved", &isUnsaved, "True if the device could not save its identity.")
     }
 
     /// TENANT/NAME, or NAME.

@@ -13,10 +13,14 @@ internal import PikoWire
 
 /// Gets tokens for one device.
 final class DeviceIdentity {
-    let name: String
-    let folder: String
+    private(set) var name = ""
+    let files: DeviceFiles
+    /// Makes the listeners follow a new name. Returns false while they can't.
+    var renamed: () -> Bool = { true }
+    /// Called when `unsaved` has become empty, or has ceased to be.
+    var savedChanged: () -> Void = {}
     private let enrolmentFile: String
-    private let key: DeviceKey
+    private var key: DeviceKey
     private let loop: Loop
     private let logger: Logger
     private var grant: String?
@@ -25,31 +29,67 @@ final class DeviceIdentity {
     private var waiting: [ObjectIdentifier: [(ConnectError?) -> Void]] = [:]
     /// Files that could not be written. They are tried again with each new token.
     private(set) var unsaved: [String: String] = [:]
+    /// The files of an identity whose key can't be read. They stay until `key` is enrolled, because the server may refuse a new device.
+    private var formerFiles: Set<String> = []
+    private var isRenamePending = false
+    private lazy var rereader: CallbackTimer = CallbackTimer(loop) { [unowned self] in reread() }
 
-    private static let keyFile = "device.key"
-    private static let grantFile = "device.grant"
+    private static let rereadTime = Duration.seconds(5)
 
     init(_ config: DeviceConfig, loop: Loop, logger: Logger) throws(ConfigError) {
-        folder = config.stateFolder
+        let files = DeviceFiles(folder: config.stateFolder)
+        self.files = files
         enrolmentFile = config.enrolmentTokenFile
         self.loop = loop
         self.logger = logger
-        if let stored = try Self.storedKey(folder, logger) {
-            key = stored
+        let stored = try Self.storedKey(files, logger)
+        if case .intact(let known) = stored {
+            key = known
         } else {
             let seed = Random.bytes(DeviceKey.seedBytes)
             guard let fresh = DeviceKey(seed: seed) else { preconditionFailure("a seed of another length") }
             key = fresh
-            unsaved[Self.keyFile] = DeviceProof.encode(seed)
+            unsaved[DeviceFiles.key] = DeviceProof.encode(seed)
         }
-        let stored = try? SecretFile.read("\(folder)/\(Self.grantFile)", "state_dir", FileContents.readFile)
+        if case .damaged = stored { formerFiles = [DeviceFiles.key, DeviceFiles.grant] }
+        try adopt(key)
+        let lacksStoredGrant = unsaved.isEmpty && grant == nil && files.exists(DeviceFiles.grant)
+        if lacksStoredGrant {
+            logger.warn(.main, "the device's grant is damaged or unreadable; enrolling again") {
+                $0.field("path", files.path(DeviceFiles.grant))
+            }
+        }
+        if lacksStoredGrant || !formerFiles.isEmpty { rereader.schedule(after: Self.rereadTime) }
+        save()
+    }
+
+    /// Takes the key with its name, and with the stored grant if that is for this key.
+    private func adopt(_ key: DeviceKey) throws(ConfigError) {
+        let stored = files.readGrant()
         let subject = stored.flatMap(Self.claims)?.subject.map { String(decoding: $0, as: UTF8.self) }
         if let subject, subject.hasSuffix(DeviceProof.name(prefix: "", publicKey: key.publicKey)) {
             (name, grant) = (subject, stored)
         } else {
             name = DeviceProof.name(prefix: try Self.enrolment(enrolmentFile).prefix, publicKey: key.publicKey)
         }
-        save()
+        self.key = key
+    }
+
+    /// Returns to the stored identity if it can be read before another is enrolled.
+    private func reread() {
+        // A running request is for the present key.
+        if grant == nil, waiting.isEmpty, case .intact(let stored)? = try? files.readKey() { resume(stored) }
+        if isRenamePending { isRenamePending = !renamed() }
+        if grant == nil || isRenamePending { rereader.schedule(after: Self.rereadTime) }
+    }
+
+    private func resume(_ stored: DeviceKey) {
+        let before = name
+        guard (try? adopt(stored)) != nil, name != before else { return }
+        unsaved = [:]
+        formerFiles = []
+        isRenamePending = true
+        logger.info(.main, "the device's identity can be read again") { $0.field("device", name) }
     }
 
     private static func claims(_ token: String) -> TokenClaims? {
@@ -65,56 +105,55 @@ final class DeviceIdentity {
         return (token, prefix)
     }
 
-    /// Nil if there is none. A damaged key is put aside, because a device with a new name is better than one that is out of reach.
-    private static func storedKey(_ folder: String, _ logger: Logger) throws(ConfigError) -> DeviceKey? {
-        let path = "\(folder)/\(keyFile)"
+    /// A damaged key is no error, because a device with a new name is better than one that is out of reach.
+    private static func storedKey(_ files: DeviceFiles, _ logger: Logger) throws(ConfigError) -> DeviceFiles.StoredKey {
+        let stored: DeviceFiles.StoredKey
         do throws(SystemError) {
-            let text = try FileContents.readFile(path, bytesMax: 4_096).filter { $0 > 0x20 }
-            if let key = DeviceProof.decode(text).flatMap(DeviceKey.init) { return key }
+            stored = try files.readKey()
         } catch {
-            if error.code == ENOENT || error.code == ENOTDIR {
-                if FileStamp(of: "\(folder)/\(grantFile)") != nil {
-                    logger.error(.main, "the device's key is missing; enrolling under a new name") { $0.field("path", path) }
-                }
-                return nil
-            }
-            if ![EFBIG, EIO, EISDIR, EINVAL].contains(error.code) {
-                throw ConfigError("state_dir: cannot read the device's key: \(error); check its owner and mode")
+            throw ConfigError("state_dir: cannot read the device's key: \(error); check its owner and mode")
+        }
+        let path = files.path(DeviceFiles.key)
+        if case .missing = stored, files.exists(DeviceFiles.grant) {
+            logger.error(.main, "the device's key is missing; enrolling under a new name") { $0.field("path", path) }
+        }
+        if case .damaged(let reason) = stored {
+            logger.error(.main, "the device's key is damaged; enrolling under a new name") {
+                $0.field("path", path)
+                $0.field("err", reason)
+                $0.field("hint", "until the server accepts the new name, the agent keeps the file and tries to read it again")
             }
         }
-        logger.error(.main, "the device's key is damaged; enrolling under a new name") { $0.field("path", path) }
-        FileContents.move(path, to: path + ".damaged")
-        return nil
+        return stored
     }
 
     private func save() {
-        for (file, text) in unsaved {
-            do throws(SystemError) {
+        guard formerFiles.isEmpty || grant != nil else { return }
+        do throws(SystemError) {
+            // A grant without its key would only displace the former key's grant.
+            for file in [DeviceFiles.key, DeviceFiles.grant] {
+                guard let text = unsaved[file] else { continue }
                 try write(text + "\n", to: file)
                 unsaved[file] = nil
-            } catch {
-                logger.error(.main, "cannot save the device's identity; it may have another name after a restart") {
-                    $0.field("err", error.description)
-                    $0.field("hint", "check that state_dir is writable and has free space")
-                }
+                formerFiles.remove(file)
+            }
+        } catch {
+            logger.error(.main, "cannot save the device's identity; it may have another name after a restart") {
+                $0.field("err", error.description)
+                $0.field("hint", "check that state_dir is writable and has free space")
             }
         }
     }
 
-    /// Replaces a file in the state folder. A power cut leaves the old file or the new one.
+    /// Replaces a file in the state folder.
     func write(_ text: String, to file: String) throws(SystemError) {
-        try checkKey()
-        if !FileContents.isDirectory(folder) { try FileContents.makePrivateDirectory(folder) }
-        try FileContents.replace("\(folder)/\(file)", with: Array(text.utf8))
-    }
-
-    /// A volume that is mounted late brings the device's real identity, which must not be replaced.
-    private func checkKey() throws(SystemError) {
-        let path = "\(folder)/\(Self.keyFile)"
-        guard FileStamp(of: path) != nil, FileContents.isFileOrNothing(path) else { return }
-        let text = try FileContents.readFile(path, bytesMax: 4_096).filter { $0 > 0x20 }
-        guard let stored = DeviceProof.decode(text).flatMap(DeviceKey.init), stored.publicKey != key.publicKey else { return }
-        throw SystemError(code: EEXIST, call: "another key has appeared at \(path); restart the agent to use it")
+        let stored = files.exists(DeviceFiles.key) ? try files.readKey() : .missing
+        // A volume that is mounted late brings the device's real identity, which must not be replaced.
+        if case .intact(let other) = stored, other.publicKey != key.publicKey {
+            throw SystemError(code: EEXIST, call: "another key has appeared at \(files.path(DeviceFiles.key)); restart the agent to use it")
+        }
+        if case .damaged = stored, file == DeviceFiles.key { formerFiles = [DeviceFiles.key, DeviceFiles.grant] }
+        try files.write(text, to: file, keepsOld: formerFiles.contains(file))
     }
 
     // MARK: Tokens
@@ -178,12 +217,14 @@ final class DeviceIdentity {
             return false
         }
         token = (text, loop.now + .seconds(min(max(life, 4), 31 * 86_400)) / 5)
+        let wasSaved = unsaved.isEmpty
         if let fresh = answer["grant"]?.string, fresh != grant, Self.claims(fresh)?.subject == Array(name.utf8) {
             if grant == nil { logger.info(.main, "enrolled") { $0.field("device", name) } }
             grant = fresh
-            unsaved[Self.grantFile] = fresh
+            unsaved[DeviceFiles.grant] = fresh
         }
         save()
+        if unsaved.isEmpty != wasSaved { savedChanged() }
         return true
     }
 

@@ -32,6 +32,8 @@ final class FleetAgent: SessionKeeper {
         }
         control = identity.map { RemoteControl(context, $0, agent) }
         control?.changed = { [unowned self] in reportEverywhere() }
+        identity?.savedChanged = { [unowned self] in reportEverywhere() }
+        identity?.renamed = { [unowned self] in control?.apply() ?? true }
         context.tunnels.keeper = self
     }
 
@@ -91,6 +93,7 @@ final class FleetAgent: SessionKeeper {
             "call": .string("report"), "instance": .string(instance),
             "host": .string(MachineName.current), "labels": .object(labels),
             "allows": JSONValue(strings: config.allowed), "config": control.map { .string($0.servedDigest) }, "order": control?.result,
+            "unsaved": identity?.unsaved.isEmpty == false ? .bool(true) : nil,
         ])
     }
 

@@ -47,10 +47,10 @@ final class RemoteControl {
         self.identity = identity
         self.own = own
         startedAt = context.loop.now
-        let path = "\(identity.folder)/\(Self.file)"
+        let path = identity.files.path(Self.file)
         guard FileStamp(of: path) != nil else { return }
         do {
-            let bytes = try FileContents.readFile(path, bytesMax: PushedListeners.bytesMax)
+            let bytes = try identity.files.read(Self.file, bytesMax: PushedListeners.bytesMax)
             proven = try PushedListeners(text: String(decoding: bytes, as: UTF8.self), name: path).listeners
             digest = ListenerDigest.of(bytes)
         } catch {

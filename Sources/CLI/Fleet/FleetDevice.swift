@@ -46,6 +46,7 @@ extension DeviceView {
     var details: JSONValue {
         row(isFlat: false, hasTenants: tenant != nil)
             .updating(fields: ["enrolled": isEnrolled.json, "jti": tokenID?.json, "allows": allows?.json, "last_order": lastOrder])
+            .updating(fields: ["warning": isUnsaved == true ? .string("its identity is not saved: \(Self.unsavedAdvice)") : nil])
     }
 }
 

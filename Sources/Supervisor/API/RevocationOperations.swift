@@ -19,6 +19,7 @@ protocol RevocationStore {
 protocol AgentDirectory {
     func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void)
     func findTenants(withDevice name: String, _ done: @escaping ([String]) -> Void)
+    func findUnsavedDevices(enrolledWith token: Revocation, _ done: @escaping ([String]) -> Void)
     /// Refuses the call unless it names a device.
     func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void)
 }
@@ -28,6 +29,8 @@ struct RevocationOperations: OperationSource {
     let hasTenant: (String) -> Bool
     let agents: any AgentDirectory
     let tokens: TokenList
+
+    private static let namedDevicesMax = 10
 
     var operations: [Operation] {
         [
@@ -77,7 +80,7 @@ struct RevocationOperations: OperationSource {
                 if !isKnown, listed.isEmpty {
                     answer.receipt.warn("no known user or agent has the \(entry.field) \(entry.value); check its spelling")
                 }
-                call.reply(answer, isNew: true, audit: nil, after: outcome)
+                warnOfUnsavedDevices(entry, in: answer) { call.reply($0, isNew: true, audit: nil, after: outcome) }
             }
         }
     }
@@ -120,12 +123,25 @@ struct RevocationOperations: OperationSource {
             let values = entry.part == .id ? user.invites.map(\.id) : [user.name]
             if values.contains(entry.value) { return done(true) }
         }
-        // Devices inherit an enrolment token's ID, but not its subject.
-        if entry.part == .subject, entry.value.hasPrefix(FleetKeys.enrolmentSubjectPrefix) {
-            let id = String(entry.value.dropFirst(FleetKeys.enrolmentSubjectPrefix.count))
-            return agents.findAgent(lockedOutBy: Revocation(.id, id, tenant: entry.tenant), done)
+        agents.findAgent(lockedOutBy: Self.enrolmentToken(endedBy: entry) ?? entry, done)
+    }
+
+    /// Devices inherit an enrolment token's ID, but not its subject.
+    private static func enrolmentToken(endedBy entry: Revocation) -> Revocation? {
+        guard entry.part == .subject, entry.value.hasPrefix(FleetKeys.enrolmentSubjectPrefix) else { return nil }
+        return Revocation(.id, String(entry.value.dropFirst(FleetKeys.enrolmentSubjectPrefix.count)), tenant: entry.tenant)
+    }
+
+    private func warnOfUnsavedDevices(_ entry: Revocation, in answer: RevocationDocument, _ done: @escaping (RevocationDocument) -> Void) {
+        guard let token = Self.enrolmentToken(endedBy: entry) else { return done(answer) }
+        agents.findUnsavedDevices(enrolledWith: token) { devices in
+            if devices.isEmpty { return done(answer) }
+            var names = devices.prefix(Self.namedDevicesMax).joined(separator: ", ")
+            if devices.count > Self.namedDevicesMax { names += " and others" }
+            var warned = answer
+            warned.receipt.warn("the identity of \(names) is not saved: \(DeviceView.unsavedAdvice)")
+            done(warned)
         }
-        agents.findAgent(lockedOutBy: entry, done)
     }
 
     private static func document(_ entry: Revocation, isFinal: Bool) -> RevocationDocument {

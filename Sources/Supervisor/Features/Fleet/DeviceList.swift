@@ -53,6 +53,16 @@ enum DeviceList {
         }
     }
 
+    /// The online devices that need this enrolment token at their next start. An offline entry may be the name of an earlier start.
+    static func unsaved(enrolledWith token: Revocation, in entries: [String: InventoryPage.Entry]) -> [String] {
+        let sought = Array("\"unsaved\":true".utf8)
+        return entries.compactMap { key, entry in
+            guard entry.enrolment == token.value, !entry.tunnels.isEmpty else { return nil }
+            guard token.tenant.isEmpty || token.tenant == NameSearch.tenant(key) else { return nil }
+            return entry.facts.firstRange(of: sought) == nil ? nil : key
+        }
+    }
+
     /// The matching devices in the indexes of several nodes.
     static func keys(in indexes: [[UInt8]], state wanted: String?) -> [String] {
         var devices: [String: (bits: UInt8, instance: ArraySlice<UInt8>)] = [:]

@@ -32,6 +32,9 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     private let forgetting: ClusterQuestion
     private let holder: ClusterQuestion
     private let tenants: ClusterQuestion
+    private let unsaved: ClusterQuestion
+
+    private static let unsavedMax = 100
 
     init(_ parts: NodeParts, _ inventory: InventoryStore, cluster: @escaping () -> Cluster?) {
         index = ClusterQuestion("device-index", parts, cluster: cluster) { question in
@@ -53,6 +56,11 @@ struct DeviceOperations: OperationSource, AgentDirectory {
             guard let entry = Revocation(recordName: question.text("revocation")) else { return [] }
             let isKnown = (0..<InventoryPages.count).contains { DeviceList.hasAgent(lockedOutBy: entry, in: inventory.entries(onPage: $0)) }
             return isKnown ? [1] : []
+        }
+        unsaved = ClusterQuestion("device-unsaved", parts, cluster: cluster) { question in
+            guard let token = Revocation(recordName: question.text("token")) else { return [] }
+            let found = (0..<InventoryPages.count).flatMap { DeviceList.unsaved(enrolledWith: token, in: inventory.entries(onPage: $0)) }
+            return JSONValue(fields: ["devices": JSONValue(strings: Array(found.prefix(Self.unsavedMax)))]).documentBytes
         }
         tenants = ClusterQuestion("device-tenants", parts, cluster: cluster) { question in
             let suffix = "/" + question.text("name")
@@ -80,6 +88,12 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void) {
         holder.ask(JSONValue(fields: ["revocation": .string(entry.recordName)]), of: holder.liveNodes) { answers, failures in
             done(!failures.isEmpty || answers.values.contains { !$0.isEmpty })
+        }
+    }
+
+    func findUnsavedDevices(enrolledWith token: Revocation, _ done: @escaping ([String]) -> Void) {
+        unsaved.ask(JSONValue(fields: ["token": .string(token.recordName)]), of: unsaved.liveNodes) { answers, _ in
+            done(Set(answers.values.flatMap { JSONValue(document: $0)?["devices"]?.allStrings ?? [] }).sorted())
         }
     }
 

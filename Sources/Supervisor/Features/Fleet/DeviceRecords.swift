@@ -27,7 +27,7 @@ final class DeviceRecords {
     private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in work() }
 
     private static let kind = RecordKind("device")
-    private static let lastingFacts = ["host", "version", "labels", "endpoints", "config", "jti", DeviceOwners.fact]
+    private static let lastingFacts = ["host", "version", "labels", "endpoints", "config", "jti", "unsaved", DeviceOwners.fact]
     private static let delay = Duration.seconds(1)
     private static let countInterval = Duration.seconds(2)
     private static let batchMax = 256

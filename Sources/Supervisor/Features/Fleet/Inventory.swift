@@ -80,7 +80,10 @@ struct InventoryPage {
         if let order = facts["order"] { entry.order = order["id"]?.string }
         let news = facts.allMembers.filter { $0.name != "instance" } + [entry.openEndpoints]
         let before = entry.facts
-        entry.facts = (JSONValue(document: before) ?? .null).updating(news).documentBytes
+        var known = JSONValue(document: before)?.allMembers ?? []
+        // A device's report has this fact only while it holds.
+        if facts["instance"] != nil { known.removeAll { $0.name == "unsaved" } }
+        entry.facts = JSONValue.object(known).updating(news).documentBytes
         var dropped = fits(entry) ? 0 : makeRoom(for: entry, key)
         if !fits(entry) {
             entry.facts = before

@@ -27,6 +27,7 @@ enum DeviceReport {
         let own = JSONValue(fields: [
             "allows": .array((call["allows"]?.array ?? []).prefix(4).map { text($0) }), "config": text(call["config"]),
             "instance": text(call["instance"]), "order": order ?? .null,
+            "unsaved": call["unsaved"] == .bool(true) ? .bool(true) : nil,
         ])
         return common.allMembers + own.allMembers
     }
