@@ -122,7 +122,7 @@ package struct RuleDocument: ChangeAnswer {
             """
             rule: added here. settings: the node's configuration. tenant: a tenant's settings. shared: applied settings that this node \
             does not use. concurrent: one of several writes at the same time. former: closes a tenant that would get a removed one's \
-            routes or header values.
+            routes or header values. lost: closes every endpoint, because this node has lost its rules.
             """)
         fields.map("allow_ip", &allowed)
         fields.map("deny_ip", &denied)

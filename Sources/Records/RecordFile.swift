@@ -19,10 +19,14 @@ public struct RecordFile: Sendable {
     public private(set) var map = RecordMap()
     /// Whether a confirmed write may be missing. A write that a crash has cut off was never confirmed, and is no damage.
     public private(set) var isDamaged = false
+    /// Whether a node wrote the file after it had lost records. An empty frame says so, which older versions skip.
+    public private(set) var isSubstitute = false
     /// Begins each frame, so that the frames behind a damaged one can be found. It is random, so that no value can imitate a frame.
     public private(set) var marker: UInt64 = 0
     /// Where the next frame belongs.
     public private(set) var size = 0
+
+    public var isWhole: Bool { !isDamaged && !isSubstitute }
 
     /// Reads everything that is intact. `kinds` selects records.
     public init(reading bytes: [UInt8], kinds: Set<RecordKind>? = nil) throws(UnknownVersion) {
@@ -39,6 +43,7 @@ public struct RecordFile: Sendable {
             var reader = RecordReader(bytes, at: size)
             if let (found, records) = try? Self.readFrame(&reader) {
                 if confirmed == nil { marker = found } else if found != marker { isDamaged = true }
+                if records.isEmpty { isSubstitute = true }
                 map.insert(records.filter { kinds?.contains($0.key.kind) ?? true })
                 size = reader.offset
                 continue
@@ -97,9 +102,10 @@ public struct RecordFile: Sendable {
     }
 
     /// A whole file. Each record has its own frame, so that damage costs little. `marker`: a random number.
-    public static func bytes(of map: RecordMap, marker: UInt64) -> [UInt8] {
+    public static func bytes(of map: RecordMap, marker: UInt64, isSubstitute: Bool = false) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: headerBytes)
         bytes.reserveCapacity(headerBytes + map.bytes)
+        if isSubstitute { bytes += frame([], marker: marker) }
         for record in map.all { bytes += frame([record], marker: marker) }
         bytes.replaceSubrange(..<headerBytes, with: header(marker: marker, confirmed: bytes.count, clock: map.clock))
         return bytes

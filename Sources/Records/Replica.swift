@@ -161,12 +161,14 @@ public final class Replica {
 
     // MARK: Answering
 
-    /// Answers a peer's call.
-    public func answer(_ request: [UInt8], reply: @escaping ([UInt8]) -> Void) {
+    /// Answers a peer's call. `withholding`: why no peer may take this replica for a whole copy. `beforeAppend` runs for a push.
+    public func answer(_ request: [UInt8], withholding: String? = nil, beforeAppend: () -> Void = {}, reply: @escaping ([UInt8]) -> Void) {
         switch try? RecordMessage(request) {
         case .push(let records):
+            beforeAppend()
             let refusal = merge(records)
             host.sync { reply(((refusal ?? $0).map(RecordMessage.failed) ?? .stored).bytes) }
+        case _ where withholding != nil: reply(RecordMessage.failed(withholding ?? "").bytes)
         case .compare(let digests) where digests.count == RecordMap.bucketCount:
             reply(RecordMessage.hashes(map.hashes(differingFrom: digests), clock: map.clock).bytes)
         case .fetch(let hashes): reply(RecordPull.page(hashes, of: map).bytes)
@@ -200,6 +202,21 @@ public final class Replica {
     public var isSettled: Bool { peers.allSatisfy(isSettled) }
 
     private func isSettled(_ peer: Peer) -> Bool { peer.wasPulled && peer.failure == nil && peer.digest == map.digest }
+
+    /// Whether this replica has all that the peer is known to have.
+    public func hasEverything(of peer: Peer) -> Bool {
+        guard peer.wasPulled, peer.failure == nil, peer.pull == nil else { return false }
+        return peer.compared?.theirs == peer.digest || ownDigests.contains(peer.digest)
+    }
+
+    /// A peer that does not answer holds none.
+    public func ask(_ peer: Peer, holdsAnyOf records: [Record], done: @escaping (Bool) -> Void) {
+        let hashes = records.prefix(RecordMessage.fetchMax).map(\.hash)
+        host.call(peer.name, RecordMessage.fetch(hashes).bytes) { result in
+            guard case .records(let held, _) = RecordMessage(answer: result) else { return done(false) }
+            done(!held.isEmpty)
+        }
+    }
 
     /// Expires records and repeats pulls.
     public func tick() {

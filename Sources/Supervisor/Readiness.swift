@@ -11,7 +11,7 @@ final class Readiness {
     enum Closure {
         /// It can't apply a shared setting that decides who gets in.
         case sharedGuard
-        /// It has started with an empty guard.
+        /// It has started with an empty guard, or without its rules.
         case ownMistake
     }
 

@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct CapabilityTests {
     @Test func releasedMarksKeepTheirPlaces() {
-        #expect(Release.markedVersion == BuildInfo.version + "+hosting+access+members+records+claims")
+        #expect(Release.markedVersion == BuildInfo.version + "+disks+hosting+access+members+records+claims")
     }
 
     @Test func aNodeSupportsWhatItsReleaseHad() {
@@ -18,6 +18,7 @@ import Testing
             ("0.4.0+records+claims", [.claims, .records]),
             ("0.5.0+members+records+claims", [.claims, .records, .members]),
             ("0.6.0+access+members+records+claims", [.claims, .records, .members, .access, .events]),
+            ("0.8.0+hosting+access+members+records+claims", Capability.allCases.filter { $0.release != .v9 }),
             (Release.markedVersion, Capability.allCases),
             ("", Capability.allCases),
         ]

@@ -48,12 +48,16 @@ struct StateCollector {
         files[StoredSettings.nodeName] = values.yaml
         // The server may read its key from another place.
         if let key = node["records_key"]?.string { files[RecordsKey.fileName] = Array(key.utf8) }
+        if let records = node["unsaved_records"]?.base64Bytes { files[RecordFile.name] = records }
+        if let failure = node["disk_failure"]?.string {
+            warnings.append("the backup may lack the latest claims, devices and usage totals, because the server can't save: \(failure)")
+        }
         try compactRecords()
     }
 
     /// Whether a path means nothing, or something wrong, on another machine.
     private static func isLocal(_ path: String) -> Bool {
-        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member, NodeFiles.events].contains(path)
+        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member, NodeFiles.events, NodeFiles.ruleMark].contains(path)
             || [".new", ".lock"].contains { path.hasSuffix($0) }
             || path.hasPrefix("acme/") && path.hasSuffix("/locks")
     }

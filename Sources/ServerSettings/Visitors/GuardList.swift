@@ -18,6 +18,8 @@ public struct GuardList: Equatable, Sendable {
         case concurrent
         /// It closes a user or a tenant that would get what another owner of its name had.
         case former
+        /// It closes every endpoint of a node that has lost its rules.
+        case lost
     }
 
     /// How a rule of `piko rules` applies.

@@ -39,6 +39,7 @@ final class GuardTable: NodeFeature {
     ]
     private static let followedKinds = GiftLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField, .formerTenant])
     private static let closure = GuardList([.closed], from: .shared)
+    private static let lossClosure = GuardList([.closed], from: .lost)
     private static let problemsMax = 20
 
     init(
@@ -65,6 +66,8 @@ final class GuardTable: NodeFeature {
     }
 
     func configurationChanged() { update() }
+
+    func recordsStateChanged() { if parts.records.standing.areRulesLost || lists.contains(Self.lossClosure) { update() } }
 
     func workerJoined(_ process: WorkerProcess) {
         ownWorkers.insert(process.worker)
@@ -105,6 +108,7 @@ final class GuardTable: NodeFeature {
         next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
         next += contested.flatMap(\.rivalRules)
         next += Set(formers.closed.keys).union(absent.closed.keys.map(OwnerName.tenant)).sorted().map(Self.closing)
+        if parts.records.standing.areRulesLost { next.insert(Self.lossClosure, at: 0) }
         next.removeAll { !$0.entries.contains(where: \.isGuard) }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
@@ -120,8 +124,10 @@ final class GuardTable: NodeFeature {
         send(to: processes.workers.filter { !ownWorkers.contains($0.worker) })
     }
 
-    /// Whether the start has closed the proxy port, and visitors have no other way in.
+    /// Whether the rules are lost, or the start has closed the proxy port and visitors have no other way in.
     private var isClosedByMistake: Bool {
+        // While the node catches up, a peer may still supply the rules.
+        if parts.records.standing.areRulesLost, parts.records.progress != .catchingUp { return true }
         let config = lifecycle.setup.config
         guard config.proxy.auth.isClosed else { return false }
         let hasOpenWay = config.proxy.visitors.isHTTPPublic || config.proxy.passthrough.isEnabled || !config.proxy.ports.isEmpty

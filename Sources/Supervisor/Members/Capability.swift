@@ -23,6 +23,8 @@ enum Capability: CaseIterable {
     /// Records the tokens that it makes for tenants.
     case tokenList
     case adminHost
+    /// Refuses visitors while records with rules are lost.
+    case ruleMark
 
     /// The first release that has it.
     var release: Release {
@@ -32,6 +34,7 @@ enum Capability: CaseIterable {
         case .members: .v5
         case .access, .events: .v6
         case .eventOptions, .tokenList, .adminHost: .v7
+        case .ruleMark: .v9
         }
     }
 
@@ -54,7 +57,7 @@ enum Capability: CaseIterable {
 
 /// A release that added capabilities: `v3` is 0.3.0. Its words are on the wire, and never change.
 enum Release: CaseIterable {
-    case v3, v4, v5, v6, v7
+    case v3, v4, v5, v6, v7, v9
 
     /// Follows a "+" in a node's version. A note would not do, because notes outlast a rollback.
     var mark: String {
@@ -64,6 +67,7 @@ enum Release: CaseIterable {
         case .v5: "members"
         case .v6: "access"
         case .v7: "hosting"
+        case .v9: "disks"
         }
     }
 

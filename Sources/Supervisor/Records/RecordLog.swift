@@ -1,18 +1,27 @@
-// The file of records in `server.state_dir`. Appending only hands bytes to the kernel; syncs and compactions run on a thread.
+// The file of records in `server.state_dir`. Appending only hands bytes to the kernel; syncs, compactions and polls run on a thread.
 //
 // Like a `StateFile`, it merges any file at its path that this run has not written, and keeps a copy of a damaged one.
 
-import Glibc
 import PikoBase
+import PikoNodeState
 import PikoReactor
 import PikoRecords
 import PikoTelemetry
 
 /// Keeps the file in step with a replica.
 final class RecordLog {
-    private typealias Job = BackgroundJob<Result<Int, SystemError>>
+    private struct Saved: Sendable {
+        /// Of the file that is on disk.
+        let size: Int
+        /// Nil if no mark was due.
+        var marking: Result<Void, SystemError>?
+    }
+
+    private typealias Job = BackgroundJob<Result<Saved, SystemError>>
     typealias Completion = (_ failure: String?) -> Void
 
+    /// Called when `areRulesLost` has changed.
+    var lossChanged: () -> Void = {}
     private let folder: StateFolder
     private let replica: Replica
     private var file: WritableFile?
@@ -21,17 +30,28 @@ final class RecordLog {
     private var marker = Random.number()
     private var size = 0
     private var syncedSize = 0
+    /// The bytes behind `size` that a crash has left. The next append removes them.
+    private var tornBytes = 0
+    private var mark = RuleMark() {
+        didSet { if mark.areRulesLost != oldValue.areRulesLost { lossChanged() } }
+    }
+    /// Whether the file says that it stands in for lost records.
+    private var isSubstitute = false
+    private var isPolling = false
+    /// Set if the file was used after the running poll began.
+    private var isPollOutdated = false
     /// The memory has records that the file lacks. Only a rewrite ends that.
     private(set) var isBehind = false
     /// Why the file can't be used at present.
     private(set) var failure: String?
     /// A file that can't be read, and so must not be replaced.
-    private var isUnreadable = false
+    private(set) var isUnreadable = false
     private var running: (job: Job, waiting: [Completion])?
     /// During a rewrite: the frames that the new file still needs.
     private var tail: [UInt8]?
     private var waiting: [Completion] = []
     private var nextRewrite = Instant(nanoseconds: 0)
+    private var nextMark = Instant(nanoseconds: 0)
     /// The file is new and its name is not durable yet, or one damaged byte would cost many records.
     private var wantsRewrite = false
     private var lastFailure = Instant(nanoseconds: 0)
@@ -40,7 +60,7 @@ final class RecordLog {
     static let noFolder = "server.state_dir is not set"
     private static let slackBytes = 1 << 20
     private static let frameRecordsMax = 256
-    private static let rereadTime = Duration.seconds(4)
+    private static let markRetryTime = Duration.seconds(4)
     /// How long a refused write stays a problem if no other write follows.
     private static let failureMemory = Duration.seconds(60)
 
@@ -49,14 +69,40 @@ final class RecordLog {
         self.replica = replica
     }
 
-    private var path: String { "\(directory)/\(RecordFile.name)" }
+    var path: String { "\(directory)/\(RecordFile.name)" }
+    var markPath: String { "\(directory)/\(NodeFiles.ruleMark)" }
+    /// The records have had access rules, and the memory may lack some.
+    var areRulesLost: Bool { mark.areRulesLost }
 
-    /// Merges a file that has appeared or changed, and repeats a write that failed. Call it every few seconds.
+    /// Merges a file that has appeared or changed. It waits for the disk, so call it only at the start and around an append.
     func refresh() {
-        let quiet = folder.loop.now - lastFailure
-        if running == nil, !isInPlace, !isUnreadable || quiet >= Self.rereadTime { read() }
-        if !isBehind, !isUnreadable, quiet >= Self.failureMemory { failure = nil }
+        if let stall = folder.stall, !isStopped { return answerWaiting(stall) }
+        let isCurrent = { [self] in expectation?.holds(in: folder.path()) ?? (directory == folder.path()) }
+        if running == nil, !isCurrent() { take(RecordSurvey(of: folder.path())) }
         advance()
+    }
+
+    /// The same on a thread. It also retries an unreadable file and a failed write. Call it every few seconds.
+    func poll() {
+        if !isBehind, !isUnreadable, folder.loop.now - lastFailure >= Self.failureMemory { failure = nil }
+        if folder.path().isEmpty { return refresh() }
+        guard running == nil, !isPolling, !isStopped else { return }
+        let job = BackgroundJob { [path = folder.path(), expectation] in RecordSurvey(of: path, expecting: expectation) }
+        let ended: () -> Void = { [weak self] in self?.pollEnded(job.finish()) }
+        isPollOutdated = false
+        isPolling = (try? job.start(folder.loop, ended: ended)) != nil
+    }
+
+    private func pollEnded(_ survey: RecordSurvey) {
+        isPolling = false
+        guard !isPollOutdated, !isStopped, survey.directory == folder.path() else { return }
+        take(survey)
+        advance()
+    }
+
+    func peerSuppliedRules() {
+        mark.peerSuppliedRules()
+        refresh()
     }
 
     /// Waits until the disk has everything. Later writes wait too.
@@ -69,38 +115,54 @@ final class RecordLog {
 
     // MARK: Reading
 
-    private var isInPlace: Bool {
-        directory == folder.path() && !isUnreadable && (file?.isInPlace(size: size) ?? (directory.isEmpty || FileStamp(of: path) == nil))
+    /// Nil if the file must be read again.
+    private var expectation: RecordSurvey.Expectation? {
+        isUnreadable ? nil : RecordSurvey.Expectation(directory: directory, file: file, size: size + tornBytes)
     }
 
-    private func read() {
-        (directory, file, size, syncedSize, isUnreadable) = (folder.path(), nil, 0, 0, false)
-        isBehind = !replica.map.isEmpty
-        guard !directory.isEmpty else { return failure = nil }
-        let (bytes, contents): ([UInt8], RecordFile)
-        do {
-            bytes = try FileContents.readFile(path, bytesMax: RecordFile.bytesMax)
-            contents = try RecordFile(reading: bytes)
-        } catch {
-            if let error = error as? SystemError, error.code == ENOENT || error.code == ENOTDIR { return failure = nil }
-            isUnreadable = true
-            return fail("\(error)")
+    private func take(_ survey: RecordSurvey) {
+        isPollOutdated = true
+        if exchange(&directory, with: survey.directory) != survey.directory { mark.folderChanged() }
+        mark.observe(survey.mark, beside: survey.copy)
+        if survey.copy != .unchanged { forgetFile() }
+        switch survey.finding {
+        case .unchanged: break
+        case .missing: failure = nil
+        case .unreadable(let reason): leaveAlone(reason)
+        case .read(let bytes, let contents, let opened):
+            adopt(bytes, contents, opened)
+            replica.load(contents.map)
         }
-        defer { replica.load(contents.map) }
+    }
+
+    private func forgetFile() {
+        file = nil
+        (size, syncedSize, tornBytes) = (0, 0, 0)
+        isUnreadable = false
+        isSubstitute = false
+        isBehind = !replica.map.isEmpty
+    }
+
+    private func adopt(_ bytes: [UInt8], _ contents: RecordFile, _ opened: Result<WritableFile, SystemError>) {
+        if contents.map.digest == replica.map.digest { isBehind = false }
         if contents.isDamaged, let reason = folder.setAside(bytes, of: RecordFile.name, "the file of records is damaged") {
-            isUnreadable = true
-            return fail(reason)
+            return leaveAlone(reason)
         }
         do throws(SystemError) {
-            let opened = try WritableFile(path)
-            if !contents.isDamaged, contents.size < bytes.count { try opened.truncate(to: contents.size) }
-            (file, failure) = (opened, nil)
-            (marker, size) = contents.isDamaged ? (marker, bytes.count) : (contents.marker, contents.size)
-            if contents.isDamaged { isBehind = true }
+            file = try opened.get()
         } catch {
-            isUnreadable = true
-            fail(error.description)
+            return leaveAlone(error.description)
         }
+        failure = nil
+        isSubstitute = contents.isSubstitute
+        (marker, size) = contents.isDamaged ? (marker, bytes.count) : (contents.marker, contents.size)
+        tornBytes = bytes.count - size
+        if contents.isDamaged { isBehind = true }
+    }
+
+    private func leaveAlone(_ reason: String) {
+        isUnreadable = true
+        fail(reason)
     }
 
     // MARK: Writing
@@ -117,13 +179,21 @@ final class RecordLog {
 
     private func write(_ frame: [UInt8]) -> String? {
         if directory.isEmpty { return Self.noFolder }
+        // The append runs on the loop, so it stays away from a disk that is known to hang.
+        if let stall = folder.stall {
+            fail(stall)
+            return stall
+        }
         if isUnreadable || isBehind { return failure }
+        isPollOutdated = true
         do throws(SystemError) {
             if file == nil {
-                let header = RecordFile.bytes(of: RecordMap(), marker: marker)
+                let header = RecordFile.bytes(of: RecordMap(), marker: marker, isSubstitute: areRulesLost)
                 try FileContents.replace(path, with: header, isDurable: false, if: { FileStamp(of: path) == nil })
                 (file, size, wantsRewrite) = (try WritableFile(path), header.count, true)
             }
+            if tornBytes > 0 { try file?.truncate(to: size) }
+            tornBytes = 0
             try file?.write(frame, at: size)
             size += frame.count
             failure = nil
@@ -140,13 +210,17 @@ final class RecordLog {
         refresh()
     }
 
+    private var needsMark: Bool { mark.needsWrite(hasRules: replica.map.count(of: .rule) > 0) }
+
     private func advance() {
         guard running == nil else { return }
         if directory.isEmpty || isUnreadable { return answerWaiting(failure ?? Self.noFolder) }
+        if isSubstitute != areRulesLost { isBehind = true }
         let isWasteful = size > 2 * replica.map.bytes + Self.slackBytes && !isStopped
         if isBehind || wantsRewrite || isWasteful, nextRewrite <= folder.loop.now { return rewrite() }
         if isBehind { return answerWaiting(failure ?? "\(path) is not up to date") }
-        guard let file, syncedSize < size else { return answerWaiting(nil) }
+        let isMarkDue = needsMark && (!waiting.isEmpty || nextMark <= folder.loop.now)
+        guard let file, syncedSize < size || isMarkDue else { return answerWaiting(nil) }
         let header = RecordFile.header(marker: marker, confirmed: size, clock: replica.map.clock)
         start { [size] () throws(SystemError) in
             try file.sync()
@@ -158,8 +232,9 @@ final class RecordLog {
 
     private func rewrite() {
         (tail, wantsRewrite) = ([], false)
-        start { [map = replica.map, marker, path] () throws(SystemError) in
-            let bytes = RecordFile.bytes(of: map, marker: marker)
+        isSubstitute = areRulesLost
+        start { [map = replica.map, marker, path, isSubstitute] () throws(SystemError) in
+            let bytes = RecordFile.bytes(of: map, marker: marker, isSubstitute: isSubstitute)
             try FileContents.replace(path, with: bytes)
             return bytes.count
         }
@@ -167,7 +242,16 @@ final class RecordLog {
 
     /// `work` returns the size of the file that is on disk.
     private func start(_ work: @escaping @Sendable () throws(SystemError) -> Int) {
-        let job = Job { Result(catching: work) }
+        let duePath = needsMark ? markPath : nil
+        let job = Job {
+            Result { () throws(SystemError) in
+                var saved = Saved(size: try work())
+                // The mark follows the records, so that a power cut never leaves it alone.
+                if let duePath { saved.marking = Result { () throws(SystemError) in try FileContents.replace(duePath, with: []) } }
+                return saved
+            }
+        }
+        isPollOutdated = true
         (running, waiting) = ((job, waiting), [])
         let ended = { [weak self] in if self?.running?.job === job { self?.finishJob() } }
         if isStopped || (try? job.start(folder.loop, ended: ended)) == nil { finishJob() }
@@ -177,14 +261,17 @@ final class RecordLog {
         guard let (job, served) = running.take() else { return }
         let frames = tail.take()
         do throws(SystemError) {
-            syncedSize = try job.finish().get()
+            let saved = try job.finish().get()
+            syncedSize = saved.size
             if let frames {
                 (size, isBehind) = (syncedSize, true)
+                tornBytes = 0
                 file = try WritableFile(path)
                 try file?.write(frames, at: size)
                 (size, isBehind, failure) = (size + frames.count, false, nil)
             }
-            for done in served { done(nil) }
+            let markFailure = saved.marking.flatMap(markingEnded)
+            for done in served { done(markFailure) }
         } catch {
             // After a failed sync, the kernel may have dropped the bytes. After a failed compaction, the old file still serves.
             if frames == nil { isBehind = true }
@@ -193,6 +280,17 @@ final class RecordLog {
             waiting = served + waiting
         }
         refresh()
+    }
+
+    /// Returns why the disk lacks the mark.
+    private func markingEnded(_ result: Result<Void, SystemError>) -> String? {
+        guard case .failure(let error) = result else {
+            mark.written()
+            return nil
+        }
+        nextMark = folder.loop.now + Self.markRetryTime
+        fail(error.description)
+        return failure
     }
 
     private func answerWaiting(_ failure: String?) {

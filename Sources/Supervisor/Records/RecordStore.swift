@@ -21,6 +21,8 @@ final class RecordStore: ReplicaHost {
         var hasMetPeer = false
         /// The node has a cluster's keys, but has never had its records. It would admit revoked tokens, so it serves nobody.
         var lacksFirstCopy = false
+        /// The node has lost access rules with its file, so it refuses all visitors.
+        var areRulesLost = false
         var peers: [String] = []
         var olderNodes: [String] = []
         var unreachable: [String] = []
@@ -47,6 +49,7 @@ final class RecordStore: ReplicaHost {
     private(set) var openWrites = 0
     private(set) lazy var replica = Replica(author: RecordAuthor(node: "", run: Random.number()), host: self)
     private(set) lazy var log = RecordLog(in: folder, of: replica)
+    private(set) lazy var recovery = RuleRecovery(replica: replica, log: log)
     let keyring: RecordsKeyring
     let formerPeers: FormerPeers
     private let folder: StateFolder
@@ -64,8 +67,8 @@ final class RecordStore: ReplicaHost {
         keyring = RecordsKeyring(in: folder, calls: calls)
         formerPeers = FormerPeers(in: folder)
         calls.serve(Self.service) { [unowned self] request, _, reply in
-            log.refresh()
-            replica.answer(request, reply: reply)
+            let withholding = log.areRulesLost ? "it has lost its own records" : nil
+            replica.answer(request, withholding: withholding, beforeAppend: log.refresh, reply: reply)
         }
     }
 
@@ -146,6 +149,7 @@ final class RecordStore: ReplicaHost {
         openWrites += 1
         if !isKept, let refusal { return finish(WriteOutcome(refusal: refusal)) }
         log.refresh()
+        recovery.noteWrite(changes)
         replica.author.node = nodeID
         replica.write(changes, isKept: isKept, done: finish)
     }
@@ -175,7 +179,11 @@ final class RecordStore: ReplicaHost {
     var unixSeconds: UInt64 { StateFolder.now }
     func append(_ records: [Record], isKept: Bool) -> String? { log.append(records, isKept: isKept) }
     func sync(_ done: @escaping (String?) -> Void) { log.sync { [self] in done($0 ?? whyWritesWouldNotLast) } }
-    func pullEnded() { pulled() }
+
+    func pullEnded() {
+        recovery.askPeers()
+        pulled()
+    }
 
     func call(_ peer: String, _ request: [UInt8], _ done: @escaping (Result<[UInt8], CallFailure>) -> Void) {
         calls.callPatiently(peer, Self.service, request, done: done)

@@ -46,6 +46,8 @@ final class RecordsFeature: NodeFeature, OperationSource {
         parts.calls.cluster = cluster
         parts.calls.secrets = { [unowned self] in store.keyring.secrets(lifecycle.setup.config) }
         store.pulled = { [unowned self] in follow() }
+        store.recovery.answered = { [unowned self] in follow() }
+        store.log.lossChanged = { [unowned self] in if started != nil { follower.schedule(after: .zero) } }
     }
 
     private var hasClusterKey: Bool { !lifecycle.setup.config.cluster.gossip.secretKeys.isEmpty }
@@ -81,7 +83,8 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     private func refresh() {
         store.keyring.refresh()
-        store.log.refresh()
+        store.log.poll()
+        store.recovery.askPeers()
         formerPeers.read()
         follow()
         report.refresh()
@@ -117,6 +120,8 @@ final class RecordsFeature: NodeFeature, OperationSource {
         }
         store.replica.setPeers(digests)
         standing.lacksFirstCopy = lacksFirstCopy
+        standing.areRulesLost = store.log.areRulesLost
+        if standing.areRulesLost != store.standing.areRulesLost { report.lossChanged() }
         standing.progress = standing.lacksFirstCopy ? .catchingUp : progress(standing)
         store.standing = standing
         if standing.progress != .catchingUp { store.holdsReadiness = false }
@@ -139,7 +144,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         var awaited = store.replica.peers.filter { !$0.wasPulled && $0.failure == nil }
         // A hanging member that has announced nothing new must not delay a start.
         if standing.hasMetPeer, waited >= searchTime { awaited.removeAll { $0.digest == store.map.digest } }
-        if !awaited.isEmpty, waited < Self.catchUpTimeMax { return store.progress }
+        if !awaited.isEmpty || store.recovery.awaitsAnswer, waited < Self.catchUpTimeMax { return store.progress }
         if standing.hasMetPeer { return .caughtUp }
         if isNewPodWithWrongKey { return store.progress }
         let expectsNobody = formerPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
@@ -196,6 +201,9 @@ final class RecordsFeature: NodeFeature, OperationSource {
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
         if store.standing.lacksFirstCopy { return RecordsReport.noFirstCopy }
+        if store.log.areRulesLost, !TrialReport(json: report).supports(.ruleMark) {
+            return "the other version would serve visitors without the lost access rules; see piko server status problems"
+        }
         // Nodes write their own records again.
         guard store.log.isBehind, store.isInUse, let failure = store.log.failure else { return nil }
         return "some records are only in memory, and an upgrade would lose them: \(failure)"

@@ -10,6 +10,7 @@ final class RecordsReport {
     private let store: RecordStore
     private let calls: NodeCalls
     private let log: Logger
+    private let state: StateFolder
     private let formerPeers: FormerPeers
     /// When each current fault was first seen, in seconds since 1970.
     private var since: [String: UInt64] = [:]
@@ -24,12 +25,27 @@ final class RecordsReport {
 
     init(_ parts: NodeParts) {
         (store, calls, log) = (parts.records, parts.calls, parts.log)
+        state = parts.state
         formerPeers = store.formerPeers
     }
 
     func progressChanged() {
         guard store.isCaughtUp, store.hasMetPeer else { return }
         log.info(.cluster, "caught up with the cluster's records") { $0.field("records", store.count) }
+    }
+
+    func lossChanged() {
+        guard store.log.areRulesLost else { return log.info(.server, "visitors are admitted again") }
+        log.error(.server, "the access rules are lost; refusing all visitors") { $0.field("hint", recoverySteps) }
+    }
+
+    private var recoverySteps: String {
+        if store.log.isUnreadable { return "check the owner, mode and disk of \(store.log.path); if it stays unusable, move it away" }
+        let folder = state.path()
+        return """
+            start a node that has them; or stop the server, move \(folder) away, and run `piko server restore FILE --server.state-dir \
+            \(folder)`; or add the rules again with piko rules add, and then run `rm \(store.log.markPath)`
+            """
     }
 
     /// Notes when faults begin.
@@ -59,6 +75,9 @@ final class RecordsReport {
             found.append(Problem(.records, severity, of: subject, since: start, VisibleText.escaping(text)))
         }
         let map = store.map
+        if store.standing.areRulesLost {
+            add("rules", .critical, "this node refuses all visitors, because it has lost records with access rules; \(recoverySteps)")
+        }
         if let failure = store.log.failure { add("disk", .critical, "cannot store records: \(failure)") }
         if let failure = store.keyring.failure { add("key", .critical, "cannot use the records key: \(failure)") }
         if let advice = keyAdvice, store.isInUse {

@@ -15,6 +15,9 @@ final class BackupSource: NodeFeature, OperationSource {
     private let lifecycle: Lifecycle
     private let sheets: UsageExchange
 
+    /// The command reads an answer of 16 MiB.
+    private static let unsavedBytesMax = 8 << 20
+
     init(_ parts: NodeParts, lifecycle: Lifecycle, sheets: UsageExchange) {
         self.parts = parts
         self.lifecycle = lifecycle
@@ -51,8 +54,8 @@ final class BackupSource: NodeFeature, OperationSource {
         guard parts.invocation.configPath.map(FileContents.isFileOrNothing) ?? true else {
             throw ConfigError("--config.path: is no regular file, so it can't be read again")
         }
-        if let failure = parts.state.failure ?? parts.records.log.failure {
-            throw ConfigError("the state folder is not up to date: \(failure); fix that, or back up another node")
+        if parts.records.log.areRulesLost {
+            throw ConfigError("this node has lost its access rules; keep your last backup, and see piko server status problems")
         }
         // A restore refuses the mistakes that a start tolerates, and by then nobody could correct them.
         let stored = try StoredSettings(parts.invocation.strictly, environment: environment)
@@ -71,8 +74,19 @@ final class BackupSource: NodeFeature, OperationSource {
             "settings": try SettingsBundle(own, read: FileContents.readFile).json, "in_state_dir": .object(kept),
             "environment": variables.map { .object($0.map { JSONMember($0, .string($1)) }) } ?? .null,
             "records_key": .text(parts.records.key?.text),
+            "unsaved_records": try unsavedRecords().map { JSONValue(base64: $0) },
+            "disk_failure": .text(parts.state.failure ?? parts.records.log.failure),
             "not_in_effect": JSONValue(strings: Array(Self.differences(running, current).prefix(5))),
         ])
+    }
+
+    /// A file with all records, if the disk lacks some. A revocation applies although the disk fails, and must not be missing.
+    private func unsavedRecords() throws(ConfigError) -> [UInt8]? {
+        guard parts.records.log.isBehind, let failure = parts.records.log.failure else { return nil }
+        guard parts.records.map.bytes <= Self.unsavedBytesMax else {
+            throw ConfigError("the state folder is not up to date: \(failure); fix that, or back up another node")
+        }
+        return RecordFile.bytes(of: parts.records.map, marker: Random.number())
     }
 
     /// Tenants change without a reload.

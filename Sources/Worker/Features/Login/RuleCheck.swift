@@ -25,6 +25,8 @@ struct RuleCheck {
         hint: "give all nodes the same version, rules and cluster key")
     private static let ownerClosed = HTTPError(
         status: 403, reason: "the endpoint's owner is closed", cause: .addressDenied, hint: "piko server status problems says why")
+    private static let rulesLost = HTTPError(
+        status: 403, reason: "the server has lost its access rules", cause: .addressDenied, hint: "see piko server status problems")
     private static let notHTTP = HTTPError(status: 403, reason: "the endpoint's rules allow only HTTP", cause: .wrongKind)
     private static let loginRequired = HTTPError(
         status: 401, reason: "login required", cause: .loginRequired, hint: "open the site in a browser to log in")
@@ -74,6 +76,7 @@ struct RuleCheck {
         guard isClient else { return nil }
         if policy.restrictsAddresses {
             for rule in policy.rules where !rule.access.admits(visit.address) {
+                if rule.source == .lost { throw Self.rulesLost }
                 throw rule.source == .former ? Self.ownerClosed : TenantTable.notAllowed
             }
         }

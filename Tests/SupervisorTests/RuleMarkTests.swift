@@ -1,0 +1,51 @@
+// When a node counts its rules as lost.
+
+import PikoRecords
+import Testing
+
+@testable import PikoSupervisor
+
+@Suite struct RuleMarkTests {
+    private typealias Look = (RuleMark.Presence, RuleMark.Copy)
+
+    @Test func aHistoryOfLooksDecides() {
+        let table: [(name: String, looks: [Look], isLost: Bool)] = [
+            ("a first start", [(.absent, .missing)], false),
+            ("damage without rules", [(.absent, .incomplete)], false),
+            ("a plain restart", [(.present, .whole)], false),
+            ("damage", [(.present, .incomplete), (.present, .unchanged)], true),
+            ("a missing file", [(.present, .missing)], true),
+            ("damage while it runs", [(.present, .whole), (.present, .incomplete)], false),
+            ("the file reads again", [(.present, .incomplete), (.present, .whole)], false),
+            ("an accepted loss", [(.present, .missing), (.absent, .unchanged)], false),
+            ("the volume goes", [(.present, .incomplete), (.absent, .missing), (.absent, .unchanged)], true),
+            ("the volume fails", [(.present, .incomplete), (.unknown, .incomplete)], true),
+            ("a damaged volume comes late", [(.absent, .missing), (.present, .incomplete)], true),
+            ("a closed folder", [(.unknown, .incomplete)], true),
+            ("it opens, and is empty", [(.unknown, .incomplete), (.absent, .missing)], false),
+            ("it opens, and is damaged", [(.unknown, .incomplete), (.present, .incomplete)], true),
+            ("it closes while the node runs", [(.absent, .whole), (.unknown, .incomplete)], false),
+        ]
+        for (name, looks, isLost) in table {
+            var mark = RuleMark()
+            for (presence, copy) in looks { mark.observe(presence, beside: copy) }
+            #expect(mark.areRulesLost == isLost, "\(name)")
+        }
+    }
+
+    @Test func aLossMovesToAnEmptyFolder() {
+        var mark = RuleMark()
+        mark.observe(.present, beside: .incomplete)
+        mark.folderChanged()
+        mark.observe(.absent, beside: .missing)
+        #expect(mark.areRulesLost)
+        #expect(mark.needsWrite(hasRules: false))
+    }
+
+    @Test(arguments: [true, false])
+    func aFileSaysWhetherItIsASubstitute(isSubstitute: Bool) throws {
+        let file = try RecordFile(reading: RecordFile.bytes(of: RecordMap(), marker: 7, isSubstitute: isSubstitute))
+        #expect(file.isSubstitute == isSubstitute)
+        #expect(!file.isDamaged)
+    }
+}
