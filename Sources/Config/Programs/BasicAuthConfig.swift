@@ -53,7 +53,7 @@ public struct BasicAuthConfig: Equatable, Sendable {
         let ifEmpty: String? = asFlags ? "is empty; omit the flag if visitors need no password" : nil
         var settings: [Setting<ListenerConfig>] = [
             Setting(
-                "basic_auth", \.basicAuth.credentials, placeholder: "USER:PASSWORD", traits: .admitsHolder,
+                "basic_auth", \.basicAuth.credentials, placeholder: "USER:PASSWORD", traits: .password,
                 check: { $0.isEmpty ? ifEmpty : !$0.hasPrefix(":") && $0.dropLast().contains(":") ? nil : "is not USER:PASSWORD" },
                 isSecret: true, isGuard: !asFlags,
                 "Ask visitors for this user name and password. Other users of this machine can see flags, so prefer basic_auth_file."),

@@ -27,7 +27,7 @@ public struct InspectConfig: Equatable, Sendable {
             "Keep recent HTTP requests in memory, and serve a local web page to view, search and replay them."),
         Setting("bind_addr", \.bindAddress, "The inspector's IP address and port. If the port is taken, the next free one is used."),
         Setting(
-            "password", \.password, traits: .admitsHolder, isSecret: true,
+            "password", \.password, traits: .password, isSecret: true,
             "The inspector's password; any user name works. Required unless the inspector listens on a loopback address."),
         Setting(
             "max_body_bytes", \.bodyBytesMax, check: Rule.within(0...1_048_576),

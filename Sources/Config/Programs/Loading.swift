@@ -43,7 +43,7 @@ extension Configuration {
     ) throws(ConfigError) {
         self.init()
         let (findings, given) = try applyAll(invocation, stored: stored, file: file, environment: environment)
-        var tolerated = findings.tolerated
+        var tolerated = findings.tolerated + Self.mistakes(completing: invocation)
         do throws(ConfigError) {
             try deriveDefaults(GivenSettings(paths: given, environment: environment))
         } catch {
@@ -84,7 +84,7 @@ extension Configuration {
         findings.tolerated += lower.flatMap(\.tolerated)
         let effective = Self.effective(invocation.flags, Self.schema.settings)
         findings.yield(to: effective, Self.schema.settings)
-        findings.tolerated += try Self.apply(invocation.flags, Self.schema.settings, to: &self)
+        findings.tolerated += try Self.apply(invocation.flags, Self.schema.settings, to: &self, keepsPlaceholders: keepsPlaceholders)
         let flags = Set(effective.map(\.name))
         let inFiles = Set((lower + [findings]).flatMap(\.places.keys))
         return (findings, inFiles.union(Self.schema.settings.filter { flags.contains($0.flag) }.map(\.path)))
@@ -128,6 +128,7 @@ public struct LoadedConfiguration<Value: Configuration>: Sendable {
         self.file = file
         flags = Set(effective.map(\.name))
         var flagged = Value()
+        findings.tolerated += Value.mistakes(completing: invocation)
         tolerated = try findings.tolerated + Value.apply(invocation.flags, Value.schema.settings, to: &flagged) + mistakes
     }
 
@@ -138,6 +139,13 @@ public struct LoadedConfiguration<Value: Configuration>: Sendable {
 }
 
 extension AgentConfig {
+    /// Placeholders in the secret flags of the one listener. `complete` reports any other error in them.
+    public static func mistakes(completing invocation: Invocation) -> [ToleratedError] {
+        guard invocation.command == .agentHTTP || invocation.command == .agentDiagnoseHTTP else { return [] }
+        var listener = ListenerConfig()
+        return (try? apply(invocation.flags, ListenerConfig.optionSettings.filter(\.isSecret), to: &listener)) ?? []
+    }
+
     /// Makes the one listener that `agent http` and `agent tcp` have, or checks that the file named some.
     public mutating func complete(_ invocation: Invocation) throws(ConfigError) {
         switch invocation.command {

@@ -143,7 +143,9 @@ package struct ConfigDecoder<Root> {
             throw failure(at: node.position, "\(setting.path): expected one value, not \(Self.kind(of: node))")
         }
         if let placeholder = Placeholder(node, isSecret: setting.isSecret) {
-            return try tolerate(placeholder, text, at: node.position, setting, into: &root)
+            let mistake = failure(at: node.position, "\(setting.path): \(placeholder.advice)")
+            tolerated.append(try placeholder.tolerate(text, setting, in: &root, as: mistake, isKept: keepsPlaceholders))
+            return
         }
         if node.variable == .cut {
             let message = "\(setting.path): its environment variable holds \" #\", which begins a comment; write the variable in double quotes"
@@ -157,30 +159,8 @@ package struct ConfigDecoder<Root> {
         do throws(SettingError) {
             try setting.assign(&root, home.expanding(text, name: setting.path, placeholder: setting.placeholder))
         } catch {
-            throw failure(at: node.position, "\(setting.path): \(setting.shown(text)) \(error.message)")
-        }
-    }
-
-    /// A placeholder must admit nobody. Any other value stays as earlier versions read it.
-    private mutating func tolerate(
-        _ placeholder: Placeholder, _ text: String, at position: TextPosition, _ setting: Setting<Root>, into root: inout Root
-    ) throws(ConfigError) {
-        let mistake = failure(at: position, "\(setting.path): \(placeholder.advice)")
-        let isPassword = setting.traits.contains(.admitsHolder)
-        let isEmptyGuard = setting.isSecret && setting.isGuard && !isPassword
-        tolerated.append(ToleratedError(setting.path, mistake.message, isEmptyGuard: isEmptyGuard))
-        do throws(SettingError) {
-            if !isPassword, !isEmptyGuard {
-                try setting.assign(&root, text)
-            } else if keepsPlaceholders {
-                try setting.restore(&root, placeholder == .unexpanded ? text : "${\(text)}")
-            } else if isPassword {
-                try setting.assign(&root, Placeholder.unknownSecret())
-            } else if setting.form != .list {
-                setting.makeEmpty(&root)
-            }
-        } catch {
-            throw mistake
+            let advice = node.variable == .negativeDefault ? " (\(Placeholder.shellDefault.advice))" : ""
+            throw failure(at: node.position, "\(setting.path): \(setting.shown(text)) \(error.message)\(advice)")
         }
     }
 

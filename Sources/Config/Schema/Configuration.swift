@@ -46,12 +46,16 @@ public protocol Configuration: Equatable, Sendable {
     func validate() throws(ConfigError)
     /// Mistakes that concern several keys and don't prevent a start. None by default.
     var mistakes: [ToleratedError] { get }
+    /// Such mistakes in the flags that only `complete` reads. None by default.
+    static func mistakes(completing invocation: Invocation) -> [ToleratedError]
     /// Takes note of mistakes that a start goes on with, and closes what they would leave open. By default nothing is open.
     mutating func tolerate(_ errors: [ToleratedError])
 }
 
 extension Configuration {
     public var mistakes: [ToleratedError] { [] }
+
+    public static func mistakes(completing invocation: Invocation) -> [ToleratedError] { [] }
 
     public mutating func tolerate(_ errors: [ToleratedError]) {}
 
@@ -242,7 +246,7 @@ extension Configuration {
     /// flags add up. Returns the mistakes that a start goes on with.
     @discardableResult
     static func apply<Root>(
-        _ flags: [FlagValue], _ settings: [Setting<Root>], to root: inout Root
+        _ flags: [FlagValue], _ settings: [Setting<Root>], to root: inout Root, keepsPlaceholders: Bool = false
     ) throws(ConfigError) -> [ToleratedError] {
         var tolerated: [ToleratedError] = []
         for setting in settings {
@@ -260,6 +264,12 @@ extension Configuration {
             }
             setting.clear(&root)
             for text in texts {
+                if setting.isSecret, setting.form == .list || text == last, Placeholder.isUnexpanded(text) {
+                    let placeholder = Placeholder.unexpandedFlag
+                    let mistake = ConfigError("--\(setting.flag): \(placeholder.advice)")
+                    tolerated.append(try placeholder.tolerate(text, setting, in: &root, as: mistake, isKept: keepsPlaceholders))
+                    continue
+                }
                 if let amendment = setting.amend(trimmed(text)), !isBlank(text) {
                     let message = "--\(setting.flag): \(setting.shown(text)) \(amendment.refusal)"
                     tolerated.append(ToleratedError(setting.path, message))

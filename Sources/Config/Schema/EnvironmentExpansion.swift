@@ -14,9 +14,13 @@ package enum EnvironmentExpansion {
         var variables = VariablePlaces()
         output.reserveCapacity(bytes.count)
         var line = 1
-        func put(_ value: [UInt8], isMeant: Bool = false, isShellDefault: Bool = false) {
+        func put(_ value: [UInt8], isDefault: Bool = false) {
+            // "${NAME:}" says that nothing may be there.
+            if isDefault, value.isEmpty { return }
+            var kind: YAMLNode.Variable = value.isEmpty ? .unset : .present
+            if isDefault { kind = Placeholder.kind(ofDefault: value) }
             let range = output.count..<(output.count + value.count)
-            if !isMeant { variables.places.append(VariablePlaces.Place(range: range, line: line, isShellDefault: isShellDefault)) }
+            variables.places.append(VariablePlaces.Place(range: range, line: line, kind: kind))
             output += value
         }
         var index = 0
@@ -36,8 +40,7 @@ package enum EnvironmentExpansion {
                 let end = try closingBrace(bytes, from: index + 2, line: line, file: file.name)
                 let reference = bytes[(index + 2)..<end]
                 let (value, isDefault) = try value(of: reference, environment: environment, line: line, file: file.name)
-                // "${NAME:}" says that nothing may be there.
-                put(value, isMeant: isDefault && value.isEmpty, isShellDefault: isDefault && Placeholder.isShellDefault(value))
+                put(value, isDefault: isDefault)
                 index = end + 1
             } else if isNameStart(next) {
                 let name = bytes[(index + 1)...].prefix(while: isNamePart)

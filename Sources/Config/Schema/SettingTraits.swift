@@ -17,6 +17,8 @@ package struct SettingTraits: OptionSet, Sendable {
     package static let needsRestart = Self(rawValue: 16)
     /// A secret that admits whoever knows it. An empty value would not reject everyone, so a `Placeholder` becomes a random one.
     package static let admitsHolder = Self(rawValue: 32)
+    /// Such a secret that people type. Unlike a key, it signs nothing and no other node has it.
+    package static let password = Self(rawValue: 64).union(.admitsHolder)
 
     /// Whether the whole value is one path.
     package var isPath: Bool { contains(.file) || contains(.localPath) }

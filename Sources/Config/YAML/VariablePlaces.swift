@@ -5,8 +5,7 @@ package struct VariablePlaces: Equatable, Sendable {
     struct Place: Equatable, Sendable {
         let range: Range<Int>
         let line: Int
-        /// See `Placeholder.shellDefault`.
-        let isShellDefault: Bool
+        let kind: YAMLNode.Variable
     }
 
     var places: [Place] = []
@@ -24,7 +23,7 @@ package struct VariablePlaces: Equatable, Sendable {
 
     /// A shell's default can also break the syntax, as a lone "-" does.
     func explaining(_ error: YAMLError) -> YAMLError {
-        guard places.contains(where: { $0.isShellDefault && $0.line == error.position.line }) else { return error }
+        guard places.contains(where: { $0.kind == .shellDefault && $0.line == error.position.line }) else { return error }
         return YAMLError("\(error.message) (\(Placeholder.shellDefault.advice))", at: error.position)
     }
 }

@@ -55,6 +55,10 @@ public struct YAMLNode: Equatable, Sendable {
         case cut
         /// See `Placeholder.shellDefault`.
         case shellDefault
+        /// A default such as `${PORT:-3000}`, which may be a shell's default or a negative number.
+        case negativeDefault
+        /// A variable without a default is unset or empty.
+        case unset
     }
 
     public init(_ content: Content, at position: TextPosition) {

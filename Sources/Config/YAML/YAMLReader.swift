@@ -339,7 +339,8 @@ struct YAMLReader {
         case UInt8(ascii: "|"), UInt8(ascii: ">"):
             try count()
             content = .scalar(text: try blockScalar(parentIndent: parentIndent), isQuoted: true)
-            if self.variable(from: first) == .shellDefault { variable = .shellDefault }
+            let found = self.variable(from: first)
+            if found == .shellDefault || found == .unset { variable = found }
             try nextContent()
         case UInt8(ascii: "\""), UInt8(ascii: "'"):
             try count()
@@ -363,11 +364,12 @@ struct YAMLReader {
     func variable(from start: Int) -> YAMLNode.Variable {
         let places = variables.between(start, at)
         if places.isEmpty { return .none }
-        if places.contains(where: \.isShellDefault) { return .shellDefault }
+        if places.contains(where: { $0.kind == .shellDefault }) { return .shellDefault }
         var comment = at
         while bytes[comment] == UInt8(ascii: " ") || bytes[comment] == UInt8(ascii: "\t") { comment += 1 }
         let isCut = bytes[comment] == UInt8(ascii: "#") && variables.between(comment, comment).contains { $0.range.contains(comment) }
-        return isCut ? .cut : .present
+        if isCut { return .cut }
+        return [.unset, .negativeDefault].first(where: places.map(\.kind).contains) ?? .present
     }
 
     /// Whether one of the blank lines from the index to the cursor is blank because a variable is empty.
