@@ -33,7 +33,10 @@ package enum AgentMain {
             write(text, to: 1)
         case .run(let invocation):
             do throws(ProgramError) {
-                exit(try run(try withLogin(invocation)))
+                let share = RunningShare(invocation, environment: ProgramEnvironment.variables)
+                let status = try run(try withLogin(invocation))
+                share?.end()
+                exit(status)
             } catch {
                 write(Hints.lines("\(error)"), to: 2)
                 exit(error.status)

@@ -57,18 +57,26 @@ enum LoginCommand {
         let names = claims?.endpoints?.names ?? []
         try check(config, token: token.agent, claims: claims, environment: environment)
         let server = Profile.Server(url: config.url.settingText, forwardURL: config.forwardURL)
+        let identity = LoginIdentity(url: server.url, token: bytes)
+        let change = LoginChange(profile: profile, old: profile.identity, new: identity, shares: shares(using: profile))
+        if let refusal = change.refusal { throw ProgramError(refusal.map { TerminalText.safe($0) }.joined(separator: "\n")) }
         try profile.write(server, [.agentToken: bytes, .clientToken: Array(token.client.utf8), .authorities: authorities])
-        let user = claims?.subject.map { " as " + String(decoding: $0, as: UTF8.self) } ?? ""
         let end = claims?.expiry.map { " until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? ""
-        var lines = ["Logged in to \(server.url)\(user)\(end)."]
+        var lines = ["Logged in to \(identity)\(end)."]
+        if let note = change.note { lines.append(note) }
         if !config.url.isSecure { lines.append("Warning: with http://, anyone on the network path can read your token.") }
         if invite != nil, token.client.isEmpty {
             lines.append("Warning: the token has no part for piko connect. If your invite has a \"~\", log in again with all of it.")
         }
         if let warning = variableWarning(profile, environment) { lines.append(warning) }
         if !names.isEmpty { lines.append("Your endpoints: \(names.prefix(5).joined(separator: ", "))\(names.count > 5 ? ", ..." : "")") }
-        lines.append("Share a service: piko http 3000" + (profile.name == "default" ? "" : " --profile \(profile.name)"))
+        lines.append("Share a service: piko http 3000" + profile.flag)
         return lines.map { TerminalText.safe($0) + "\n" }.joined()
+    }
+
+    private static func shares(using profile: Profile) -> [String] {
+        let installed = InstalledShare.all.filter { $0.uses(profile) }
+        return installed.map { "\($0.name) (installed)" } + RunningShare.all(using: profile)
     }
 
     /// Asks for a tunnel without the WebSocket headers. A server checks the token first and then refuses, so no endpoint is registered.

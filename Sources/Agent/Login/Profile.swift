@@ -32,6 +32,8 @@ struct Profile {
 
     let name: String
     let folder: String
+    /// See `RunningShare`. It outlasts a logout, as the shares do.
+    let sharesFolder: String
 
     init(_ chosen: String?, environment: [String: String]) throws(ProgramError) {
         name = chosen ?? Self.defaultName
@@ -42,6 +44,29 @@ struct Profile {
             throw ProgramError("logins are stored in your home folder, which is unknown; set HOME or XDG_CONFIG_HOME")
         }
         folder = "\(base)/profiles/\(name)"
+        sharesFolder = "\(base)/shares/\(name)"
+    }
+
+    /// The profile that decides where a sharing command connects, or nil.
+    static func stored(forShare invocation: Invocation, environment: [String: String]) -> Profile? {
+        guard [.agentStart, .agentHTTP, .agentTCP].contains(invocation.command) else { return nil }
+        guard invocation.isShort || invocation.profile != nil, !namesServer(invocation) else { return nil }
+        guard Login.variable(replacing: invocation.profile, environment) == nil else { return nil }
+        return try? Profile(invocation.profile, environment: environment)
+    }
+
+    private static func namesServer(_ invocation: Invocation) -> Bool {
+        invocation.flags.contains { ["connect.url", "connect.urls"].contains($0.name) }
+    }
+
+    /// What a command needs at its end to use this profile.
+    var flag: String { name == Self.defaultName ? "" : " --profile \(name)" }
+
+    /// Nil if the login is missing or damaged.
+    var identity: LoginIdentity? {
+        guard let server = try? read() else { return nil }
+        let token = try? FileContents.readFile(path(.agentToken, server), bytesMax: 32_800)
+        return LoginIdentity(url: server.url, token: token ?? [])
     }
 
     /// The profile that a token file belongs to, or nil.
@@ -112,7 +137,7 @@ struct Profile {
     static func apply(to invocation: Invocation, environment: [String: String]) throws(ProgramError) -> Invocation {
         guard invocation.isShort || invocation.profile != nil || isDiagnosed(by: invocation, environment) else { return invocation }
         let given = Set(invocation.flags.map(\.name))
-        if !given.isDisjoint(with: ["connect.url", "connect.urls"]) {
+        if namesServer(invocation) {
             guard invocation.profile != nil else { return invocation }
             throw ProgramError("--profile: can't be combined with --connect.url, because a stored token goes only to its server", status: 2)
         }

@@ -1,5 +1,6 @@
 // A share that systemd runs: its files, and the calls of systemctl.
 
+internal import PikoConfig
 internal import PikoJSON
 internal import PikoReactor
 internal import PikoText
@@ -80,9 +81,22 @@ struct InstalledShare {
             """)
     }
 
-    private var offer: ShareOffer? {
+    /// Whether the share gets its server from this profile.
+    func uses(_ profile: Profile) -> Bool {
+        let unit = stored
+        var environment = unit.environment
+        environment["HOME"] = HomeFolders.home(ofUser: unit.user)
+        let outcome = try? CommandLineParser(Commands.agentProgram).parse(unit.words, home: HomeFolder(environment))
+        guard case .run(let command)? = outcome, let own = Profile.stored(forShare: command, environment: environment) else { return false }
+        func real(_ path: String) -> String { ProgramEnvironment.realPath(path) ?? path }
+        return real(own.folder) == real(profile.folder)
+    }
+
+    private var offer: ShareOffer? { ShareOffer(stored) }
+
+    private var stored: StoredUnit {
         func text(_ file: String) -> String { String(decoding: (try? FileContents.readFile(file, bytesMax: 1 << 20)) ?? [], as: UTF8.self) }
-        return ShareOffer(StoredUnit(unit: text(unitFile), environment: text(environmentFile)))
+        return StoredUnit(unit: text(unitFile), environment: text(environmentFile))
     }
 
     func start() throws(ProgramError) {

@@ -10,6 +10,8 @@ struct ShareUnit {
     static let secretsVariable = "PIKO_SECRET_FLAGS"
     /// The command that adds them.
     static let wrapper = ["service", "run"]
+    /// Tells a user who can't read the environment file which variables choose the share's login. systemd ignores the key.
+    static let loginKey = "X-PikoLogin"
 
     /// The variables that change where the agent finds its login and its server.
     private static let keptVariables = [
@@ -96,6 +98,7 @@ struct ShareUnit {
             ExecStart=\(start)
             ExecReload=/bin/sh -c "kill -HUP ${MAINPID}"
             EnvironmentFile=\(share.environmentFile)
+            \(Self.loginKey)=\(loginVariables.map(Self.word).joined(separator: " "))
             Environment=\(ShareReport.fileVariable)=\(share.reportFile)
             # A restart refuses visitors while it waits for open streams. Raise this if long requests must finish.
             Environment=\(AgentConfig.graceDefaultVariable)=5s
@@ -111,6 +114,13 @@ struct ShareUnit {
             WantedBy=multi-user.target
 
             """
+    }
+
+    private var loginVariables: [String] {
+        var variables: [String] = []
+        if LoginVariable.text(in: environment) != nil { variables.append("\(LoginVariable.name)=hidden") }
+        if let folder = environment["XDG_CONFIG_HOME"] { variables.append("XDG_CONFIG_HOME=\(folder)") }
+        return variables
     }
 
     var environmentText: String {

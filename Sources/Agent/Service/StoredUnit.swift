@@ -21,7 +21,7 @@ struct StoredUnit {
         folder = value("WorkingDirectory")
         let command = Self.words(in: value("ExecStart")).dropFirst()
         words = Array(command.dropFirst(command.starts(with: ShareUnit.wrapper) ? ShareUnit.wrapper.count : 0))
-        for assignment in Self.words(in: text) {
+        for assignment in Self.words(in: text.isEmpty ? value(ShareUnit.loginKey) : text) {
             let name = assignment.prefix { $0 != "=" }
             environment[String(name)] = String(assignment.dropFirst(name.count + 1))
         }

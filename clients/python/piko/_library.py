@@ -7,9 +7,10 @@ from typing import Literal
 from ._base import log, printable
 from ._listener import Listener
 from ._loop import run
-from ._profile import Claims, generated_name
+from ._profile import Claims, Profile, generated_name
 from ._server import Connector, Role, Server
 from ._service import HTTPService, TCPService
+from ._shares import RunningShare
 
 GRACE_SECONDS = 5
 
@@ -17,16 +18,19 @@ GRACE_SECONDS = 5
 class Share:
     """A shared service. `name` is its endpoint. `url` is None for TCP, and if the server has no public URL."""
 
-    def __init__(self, listener: Listener, url: str | None) -> None:
+    def __init__(self, listener: Listener, url: str | None, running: RunningShare | None = None) -> None:
         self.name = listener.endpoint
         self.url = url
         self._listener = listener
+        self._running = running
 
     def close(self, grace: float | None = None) -> None:
         """Takes no more visitors, and resets the connections that are still open after `grace` seconds.
 
         By default it waits 5 s, and longer while a slow link still carries the service's bytes.
         """
+        if self._running:
+            self._running.end()
         run(self._listener.stop(GRACE_SECONDS if grace is None else grace, extends=grace is None))
 
     def __enter__(self) -> Share:
@@ -61,8 +65,14 @@ def share(
         spelling = str(service.address.port if service.address.host in ("localhost", "127.0.0.1") else address)
         name = generated_name(spelling if protocol == "http" else f"tcp {spelling}", Claims(connector.token()).endpoints)
     listener = Listener(connector, name, service)
-    acceptance = run(listener.start(timeout))
+    running = None if server.url else RunningShare(Profile(server.profile), name)
+    try:
+        acceptance = run(listener.start(timeout))
+    except BaseException:
+        if running:
+            running.end()
+        raise
     if acceptance.get("x-piko-other-tunnels"):
         log.warning("Another agent already serves %s, and gets a share of its visitors. Stop it, or choose another name.", name)
     url = printable(acceptance.get("x-piko-public-url"))
-    return Share(listener, url if url and protocol == "http" else None)
+    return Share(listener, url if url and protocol == "http" else None, running)

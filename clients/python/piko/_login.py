@@ -8,15 +8,28 @@ import sys
 import time
 from argparse import Namespace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from ._base import PROGRAM, Error, printable
 from ._loop import run
 from ._profile import Claims, Profile
 from ._server import URL, Connector, Login, Role, Server
+from ._shares import shares_using
 
 # Of HS256, HS384 and HS512, in Base64.
 SIGNATURE_LENGTHS = (43, 64, 86)
+
+
+class Identity(NamedTuple):
+    url: str
+    user: str
+
+    def is_renewed_by(self, new: Identity) -> bool:
+        """A login without a user may get one, as when its server begins to ask for tokens."""
+        return self.url.lower() == new.url.lower() and self.user in ("", new.user)
+
+    def __str__(self) -> str:
+        return printable(f"{self.url} as {self.user}" if self.user else self.url)
 
 
 def login(given: Namespace) -> None:
@@ -32,15 +45,44 @@ def login(given: Namespace) -> None:
         raise Error("the token is cut short or damaged; copy all of it again, without line breaks")
     _check(Connector(Server(str(url), token.strip() or None, root_cas=given.ca), Role.AGENT))
     authorities = Path(given.ca).read_bytes() if given.ca else b""
-    profile.save(str(url), forward_url, {"agent.token": agent_token.encode(), "client.token": client_token.encode(), "ca.pem": authorities})
     claims = Claims(agent_token)
-    print(printable(f"Logged in to {url} as {claims.user}." if claims.user else f"Logged in to {url}."))
+    identity = Identity(str(url), claims.user)
+    note = _check_change(profile, identity)
+    profile.save(str(url), forward_url, {"agent.token": agent_token.encode(), "client.token": client_token.encode(), "ca.pem": authorities})
+    print(f"Logged in to {identity}.")
+    if note:
+        print(note)
     if url.scheme == "http":
         print("Warning: with http://, anyone on the network path can read your token.")
     if claims.endpoints:
         print("Your endpoints:", printable(", ".join(claims.endpoints[:5])))
     print(f"Share a service: {PROGRAM} http 3000{profile.flag}")
     _warn_of_variable(profile)
+
+
+def _stored_identity(profile: Profile) -> Identity | None:
+    try:
+        token = profile.load().existing("agent.token")
+        return Identity(profile.url, Claims(token.read_text("latin-1")).user if token else "")
+    except OSError:
+        return None
+
+
+def _check_change(profile: Profile, new: Identity) -> str:
+    """Returns what to say after the login. Refuses to move shares, because another server has none of the first one's rules."""
+    old = _stored_identity(profile)
+    shares = printable(", ".join(shares_using(profile)))
+    if old is None:
+        return f"Warning: these shares use this login from their next start: {shares}" if shares else ""
+    if old.is_renewed_by(new):
+        return ""
+    if not shares:
+        return f"This replaces your login to {old}."
+    raise Error(
+        f"nothing has changed, because these shares use your login to {old}: {shares}. "
+        "To keep both logins, repeat this command with --profile NAME. "
+        f"To move the shares to {new}, first run {PROGRAM} logout{profile.flag}. The server's rules don't move with them."
+    )
 
 
 def _warn_of_variable(profile: Profile) -> None:
