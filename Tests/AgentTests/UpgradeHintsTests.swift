@@ -12,6 +12,7 @@ import Testing
         (502, "no available upstreams", "8001", "no agent serves this endpoint"),
         (502, "upstream unreachable", "8001", "its log"), (504, "upstream timeout", "8001", "its log"),
         (503, "no healthy upstream", "8001", "health checks"),
+        (404, "no route or claim for this host", "upstream.host", "domain has changed"),
         // Our upstream and admin ports, and the original's, which says nothing but 404.
         (404, "not found", "not the upstream port", "not the proxy port (8000"),
         (404, "404 page not found", "not the upstream port", "not the proxy port"),

@@ -45,7 +45,7 @@ struct PackagedService {
         return checksumLine(body) + body
     }
 
-    private static func installedConfig() -> ServerConfig? {
+    static func installedConfig() -> ServerConfig? {
         guard let bytes = try? FileContents.readFile(configPath, bytesMax: ConfigFile.bytesMax) else { return nil }
         return try? ServerConfig(Invocation(command: .serverRun), file: ConfigFile(name: configPath, bytes: bytes), environment: [:])
     }

@@ -28,7 +28,11 @@ enum SetupCommand {
             _ = try ControlCommand.answer("reload", service, within: ControlCommand.changeTimeMax)
             _ = try? ControlCommand.answer("certificates", service, [JSONMember("retry", .bool(true))])
         } else {
+            let former = PackagedService.installedConfig() ?? config
             _ = Output.print(try packaged.configure(invocation))
+            if let warning = AgentHostChange.warning(from: former.upstream.host, to: config.upstream.host) {
+                Output.complain("warning: \(warning)\n")
+            }
         }
         let missing = DomainReadiness.wait(for: service)
         if missing.isEmpty, !config.proxy.tls.isEnabled {

@@ -112,6 +112,11 @@ struct ApplyOperations: OperationSource {
         let warnings = EmptiedAllowLists.warnings(from: editor.running, to: config) + config.warnings
         plan.answer.warnings = warnings.map { "\($0.key): \($0.message)" }
         plan.answer.warnings += config.fleet.warnings(replacing: editor.running.fleet)
+        // This node's own file may override the shared values, which still change the other nodes.
+        let lockout =
+            AgentHostChange.warning(from: editor.running.upstream.host, to: config.upstream.host)
+            ?? AgentHostChange.warning(from: Self.agentHost(in: before.values), to: Self.agentHost(in: values))
+        if let lockout { plan.answer.warnings.append(lockout) }
         if !part["events.url"].isEmpty, let warning = config.events.warningAboutUsers(domain: config.server.domain) {
             plan.answer.warnings.append(warning)
         }
@@ -126,6 +131,10 @@ struct ApplyOperations: OperationSource {
             plan.answer.warnings += AdminHostCheck.certificateWarnings(setup)
         }
         return plan
+    }
+
+    private static func agentHost(in values: SettingValues) -> String {
+        values["upstream.host"].isEmpty ? values["server.domain"] : values["upstream.host"]
     }
 
     private func checkAdminHost(_ text: String, _ baseline: AccessReporter.Baseline) throws(ConfigError) {

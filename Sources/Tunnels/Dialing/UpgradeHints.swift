@@ -53,8 +53,9 @@ package enum UpgradeHints {
         return (port == .upstream ? row?.upstream : row?.proxy) ?? Hints.hint(for: message)
     }
 
-    private static let notUpstream =
-        "this is the port for clients (8000 by default); agents connect to the upstream port, 8001 by default"
+    private static let notUpstream = """
+        this address is for clients; agents connect to the server's current domain, or without one to the upstream port, 8001 by default
+        """
     private static let agentIsAway =
         "an agent serves this endpoint, but does not answer; its log says why"
     private static let noUpgrades = "a proxy in front of the server must pass the Connection and Upgrade headers on"
@@ -70,6 +71,13 @@ package enum UpgradeHints {
         Row(400...400, ["invalid endpoint id"], "the server does not accept this endpoint name"),
         Row(400...400, "\(noUpgrades), or this port speaks TLS: try https://"),
         Row(403...503, ["user suspended", "tenant suspended"], "ask the server's operator to resume your access"),
+        Row(
+            404...404, ["no route or claim for this host"],
+            upstream: """
+                the server takes no agents at this host name. If its domain has changed, ask its operator for a new invite, or to set \
+                upstream.host to this host. A server without a domain takes agents at its upstream port
+                """,
+            proxy: "the server does not know this host name; if its domain has changed, ask its operator for a new invite"),
         Row(
             404...404,
             upstream: """

@@ -228,6 +228,8 @@ class Connector:
             hint = f"your token covers {', '.join(Claims(self.token()).endpoints[:5])}"
         elif reason in ("invalid token", "unknown tenant") and not hint and not self._server.tenant_id:
             hint = "a tenant's token needs --connect.tenant-id; otherwise ask its operator for a new token"
+        elif reason == "no route or claim for this host":
+            hint = f"if the server's domain is no longer {self.url.host}, ask its operator for a new invite"
         elif status == 401:
             hint = f"{hint}; ask its operator for a new token".removeprefix("; ")
         text = printable(f"{self.url} answered {status}: {reason}; {hint}".removesuffix("; "))
