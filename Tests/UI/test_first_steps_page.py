@@ -1,5 +1,7 @@
 """From an empty server to a served endpoint, with only the commands that the page shows."""
 
+import functools
+import http.server
 import json
 import os
 import re
@@ -15,6 +17,7 @@ from selenium.webdriver.common.by import By
 from peer.http1 import Connection, request
 from programs import BIN, ENVIRONMENT, Program
 from support.domain import DEADLINE
+from support.poor_link import Threads
 from support.ports import free_port
 from support.tokens import SECRET
 
@@ -22,8 +25,9 @@ from support.tokens import SECRET
 class Machine:
     """A home folder with a server and a shell."""
 
-    def __init__(self, home):
+    def __init__(self, home, service_port):
         self.home = home
+        self.service_port = service_port
         (home / "state").mkdir(mode=0o700)
         self.programs = []
         self.environment = dict.fromkeys(["HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR"], str(home))
@@ -44,6 +48,7 @@ class Machine:
     def share(self, *commands):
         """The last line stays running."""
         *lines, last = "\n".join(commands).replace("\\\n", "").splitlines()
+        last = last.replace(" 3000", f" {self.service_port}")
         script = "\n".join([f"cd {self.home}", *lines, f"exec {last}"])
         self.programs.append(Program(["bash", "-ec", script], name="agent", environment=self.environment))
         self.programs[-1].wait_log("^connected")
@@ -58,8 +63,11 @@ class Machine:
 
 @pytest.fixture
 def machine(tmp_path_factory, browser):
-    one = Machine(tmp_path_factory.mktemp("home"))
-    yield one
+    site = tmp_path_factory.mktemp("site")
+    (site / "index.html").write_text("Hello\n")
+    with Threads("127.0.0.1", functools.partial(http.server.SimpleHTTPRequestHandler, directory=site)) as service:
+        one = Machine(tmp_path_factory.mktemp("home"), service.server_address[1])
+        yield one
     browser.get("about:blank")
     for program in reversed(one.programs):
         program._finish()
@@ -76,9 +84,13 @@ def commands(browser, title):
 
 def visit_first_endpoint(browser, machine):
     commands(browser, "is online")
-    browser.find_element(By.CSS_SELECTOR, "#steps a").click()
-    link = browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "#ways a[href]"), "the address")[0]
-    assert machine.visit(link.text) == b"Hello\n"
+    url = browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "#steps a[href^=https]"), "the URL")[0].text
+    assert_fits(browser, "start-online")
+    browser.find_element(By.CSS_SELECTOR, "#steps a[href^='#']").click()
+    for place in "#endpoint-url", "#ways":
+        browser.wait(functools.partial(browser.find_elements, By.CSS_SELECTOR, f"{place} a[href='{url}']"), place)
+    assert_fits(browser, "start-endpoint")
+    assert machine.visit(url) == b"Hello\n"
     browser.show("overview")
     browser.wait(lambda: is_shown(browser, "charts") and not is_shown(browser, "start"), "the usual overview")
 

@@ -4,7 +4,7 @@ import { api, ask, askIfKnown, nodeLabel, session } from "./client.js";
 import { confirmChange, words } from "./dialog.js";
 import { drawHistory } from "./events.js";
 import { WEIGHTS, endpointKey } from "./health.js";
-import { Table, age, bytes, latency, listed, moment, number, percent, plural, rate, setFacts, setText, withMoments } from "./tables.js";
+import { Table, age, bytes, latency, listed, moment, number, percent, plural, rate, setFacts, setLink, setText, withMoments } from "./tables.js";
 import { currentView, linkTo } from "./views.js";
 
 const KEPT = 10_000;             // how long an endpoint's tunnels are shown before they are read again
@@ -63,6 +63,14 @@ const certificateText = (address) =>
   address?.certificate === "valid" ? `valid, ${plural(address.days_left, "day")}` : address?.certificate === "file" ? "from a file" : address?.certificate;
 const certificateKind = (address) => address?.certificate === "missing" ? "badge bad" : "muted minor";
 const worstAddress = (row) => profile(row).addresses.find((one) => one.certificate === "missing") ?? profile(row).addresses[0];
+
+const firstLink = (row) => profile(row).addresses.map(webLink).find(Boolean);
+
+/** The URL at which a browser reaches the endpoint, once it is known. */
+export function publicURL(row) {
+  readProfiles([row]);
+  return firstLink(row);
+}
 
 function firstAddress(row) {
   const { addresses, kind } = profile(row);
@@ -256,6 +264,10 @@ export function drawEndpoint() {
   readGuards(key, known.addresses.find(({ url }) => /:\/\/[^:*]/.test(url))?.url);
   const { explanation, rule } = guarded;
   drawHeading(key, row);
+  const link = firstLink({ key });
+  $("endpoint-url").hidden = !link;
+  setText($("endpoint-url").firstChild, link ?? "");
+  setLink($("endpoint-url").firstChild, link);
   setFacts($("endpoint-facts"), !row ? {} : {
     "Kind": known.kind, "Owner": owner(row),
     "Who gets in": explanation?.summary, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,

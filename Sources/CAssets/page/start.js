@@ -2,8 +2,9 @@
 
 import { session } from "./client.js";
 import { copyBox } from "./dialog.js";
+import { publicURL } from "./endpoints.js";
 import { inviteUser } from "./people.js";
-import { element, setText } from "./tables.js";
+import { element, setLink, setText } from "./tables.js";
 import { linkTo } from "./views.js";
 
 const $ = (id) => document.getElementById(id);
@@ -15,8 +16,7 @@ let shownFor = "";
 const step = (title, sentence, ...more) => element("li", {}, element("h3", {}, title), element("p", {}, ...sentence), ...more);
 
 function shareStep(place, command) {
-  const sentence = [`${place} For a running service, give its port in place of the folder.`];
-  return step("Share a folder", sentence, copyBox(`mkdir -p piko-hello\necho Hello > piko-hello/index.html\n${command}`));
+  return step("Share a service", [`${place} Replace 3000 with your service's port.`], copyBox(command));
 }
 
 function stepsWithDomain() {
@@ -28,7 +28,7 @@ function stepsWithDomain() {
   return [
     invite,
     step("Log in", ["The invite is a ", code("piko login"), " command. Run it on the machine that has the service."]),
-    shareStep("Run this there too. It prints the public URL.", "piko http ./piko-hello"),
+    shareStep("Run this there too. It prints the public URL.", "piko http 3000"),
   ];
 }
 
@@ -38,7 +38,7 @@ function stepsWithoutDomain() {
     ? "The URL's host must be a name in the server's certificate."
     : "Run this on the server, or put the server's address into the URL.";
   const address = `--connect.url ${url.includes("[") ? `'${url}'` : url}`;
-  const share = (...flags) => shareStep(place, ["piko http web ./piko-hello", address, ...flags].join(" \\\n  "));
+  const share = (...flags) => shareStep(place, ["piko http web 3000", address, ...flags].join(" \\\n  "));
   const token = '--connect.token "$TOKEN"';
   const sign = (...sentence) => step("Make a token", ["Replace ", code("KEY_FILE"), " with the file that holds the signing key for ", ...sentence],
     copyBox("TOKEN=$(piko token create \\\n  --key-file KEY_FILE \\\n  --endpoint web)"));
@@ -57,10 +57,15 @@ function stepsWithoutDomain() {
   ];
 }
 
-function visitStep({ key, tenant }) {
+function visitStep({ key, tenant }, address) {
   const { domain, proxy_url: url, has_client_keys: hasKeys } = session.server;
   const link = element("a", { href: linkTo("endpoint", { name: key }) }, key);
-  const sentence = ["Open ", link, " to see its addresses and who gets in."];
+  const sentence = ["Open ", link, " to see its addresses and access."];
+  if (address) {
+    const site = element("a", {}, address);
+    setLink(site, address);
+    return step("Visit it", ["Its URL is ", site, ". ", ...sentence]);
+  }
   // An agent chooses the name, so only a plain one goes into a command.
   if (domain || hasKeys || tenant || !/^[\w.-]+$/.test(key)) return step("Visit it", sentence);
   const command = `curl -H 'x-piko-endpoint: ${key}' '${url}'`;
@@ -79,13 +84,14 @@ export function drawStart(nodes, endpoints) {
   $("start").hidden = !isEmpty && !awaitsVisit;
   if ($("start").hidden) return;
 
+  const address = awaitsVisit && publicURL(first);
   // Behind a load balancer the nodes take turns, and their addresses differ. New steps would take the reader's selection away.
-  const state = JSON.stringify([{ ...session.server, proxy_url: "", upstream_url: "" }, session.mayChange, first?.key]);
+  const state = JSON.stringify([{ ...session.server, proxy_url: "", upstream_url: "" }, session.mayChange, first?.key, address]);
   if (state === shownFor) return;
   shownFor = state;
   setText($("start-title"), isEmpty ? "Serve your first endpoint" : "Your first endpoint is online");
   $("start-waiting").hidden = !isEmpty;
   $("start-domain").hidden = Boolean(session.server.domain);
-  if (awaitsVisit) $("steps").replaceChildren(visitStep(first));
+  if (awaitsVisit) $("steps").replaceChildren(visitStep(first, address));
   else $("steps").replaceChildren(...session.server.domain ? stepsWithDomain() : stepsWithoutDomain());
 }
