@@ -19,6 +19,8 @@ final class AddressRace: ChannelDelegate {
     private let dialer: Dialer
     private(set) var plan: DialPlan
     private var nextStep = 0
+    private var hasStalled = false
+    private var mayRepeat = true
     private var attempts: [Attempt] = []
     private var lastError = SystemError(code: ECONNRESET, call: "connect")
     private var timer: CallbackTimer?
@@ -81,13 +83,17 @@ final class AddressRace: ChannelDelegate {
     }
 
     private func stall() {
-        let previous = exchange(&plan, with: stalled())
-        guard plan != previous else {
-            return run(after: PathTuning.redialTime - Self.stallTime) { [self] in startOver() }
+        hasStalled = true
+        let next = stalled()
+        // DNS may have dropped an address meanwhile, and only the addresses of the plan can win.
+        let isComplete = attempts.allSatisfy { attempt in next.steps.contains { $0.address == attempt.address } }
+        plan = next
+        nextStep = plan.steps.count
+        guard isComplete else {
+            cancel()
+            return startOver()
         }
-        // Handshakes that began at different times are repeated at different times, so luck would pick the winner.
-        cancel()
-        startOver()
+        run(after: PathTuning.redialTime - Self.stallTime) { [self] in startOver() }
     }
 
     private func startOver() {
@@ -119,6 +125,12 @@ final class AddressRace: ChannelDelegate {
 
     override func streamConnected(_ stream: Stream) {
         guard let index = attempts.firstIndex(where: { $0.stream === stream }) else { return }
+        if hasStalled, mayRepeat, plan.measuresDistance {
+            // The network is back. Which repeated packet got through first says nothing about distance.
+            mayRepeat = false
+            cancel()
+            return startOver()
+        }
         attempts[index].roundTrip = stream.sendState?.roundTrip ?? .zero
         decide(mayWait: true)
     }
