@@ -14,6 +14,7 @@ import ssl
 import struct
 import sys
 import threading
+import time
 from collections.abc import Awaitable, Coroutine, Iterable
 from typing import Any, Callable, TypeVar
 
@@ -30,6 +31,9 @@ SO_NWRITE = 0x1024
 LINGER = struct.Struct("HH" if sys.platform == "win32" else "ii")
 # RFC 8305 section 5.
 NEXT_ADDRESS_SECONDS = 0.25
+# A hung node's kernel still accepts connections, and must not overtake a distant node that works.
+HEAD_START_SECONDS = 1.5
+DEMOTION_SECONDS = 300
 
 # The loop holds its tasks only weakly.
 _tasks: set[asyncio.Task[Any]] = set()
@@ -276,9 +280,10 @@ def family_of(host: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in host else socket.AF_INET
 
 
-async def dial(host: str, port: int, rank: Callable[[Address], float] = lambda _: 0) -> Socket:
-    """Connects to the first address that answers, beginning with the lowest rank."""
-    addresses = sorted(await resolve(host, port), key=rank)
+async def dial(host: str, port: int, failed_at: Callable[[Address], float] = lambda _: 0) -> Socket:
+    """Connects to the first address that answers. The latest to fail comes last; `failed_at` is monotonic time, or 0 for never."""
+    addresses = sorted(await resolve(host, port), key=failed_at)
+    families: set[socket.AddressFamily] = set()
     sockets: list[socket.socket] = []
     attempts: list[asyncio.Task[tuple[socket.socket, Address]]] = []
 
@@ -289,12 +294,19 @@ async def dial(host: str, port: int, rank: Callable[[Address], float] = lambda _
         await asyncio.get_running_loop().sock_connect(connection, address)
         return connection, address
 
+    def delay_of(address: Address) -> float:
+        is_demoted = failed_at(address) > max(0, time.monotonic() - DEMOTION_SECONDS)
+        # An address of the other family is often the same server, over a path that may never work.
+        return HEAD_START_SECONDS if is_demoted and family_of(address[0]) in families else NEXT_ADDRESS_SECONDS
+
     try:
         while addresses or not all(task.done() for task in attempts):
             if addresses:
+                families.add(family_of(addresses[0][0]))
                 attempts.append(spawn(attempt(addresses.pop(0))))
+            delay = delay_of(addresses[0]) if addresses else None
             running = [task for task in attempts if not task.done()]
-            done, _ = await asyncio.wait(running, timeout=NEXT_ADDRESS_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(running, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 if not task.exception():
                     connection, address = task.result()

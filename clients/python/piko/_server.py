@@ -237,7 +237,7 @@ class Connector:
 
     async def _exchange(self, request: Head) -> Answer:
         first_hop = self._proxy or self.url
-        connection = await dial(first_hop.host, first_hop.port, rank=lambda peer: self._avoided_at.get(peer, 0))
+        connection = await dial(first_hop.host, first_hop.port, failed_at=lambda peer: self._avoided_at.get(peer, 0))
         channel: Channel = connection
         is_upgraded = False
         try:
