@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import os
+import signal
 import socket
 import ssl
 import struct
@@ -96,7 +97,8 @@ def test_streams_and_unread_downloads_share_few_links_and_delay_nobody(pair, sha
             assert metric(entry, LINKS) <= 16
 
 
-def test_long_streams_do_not_queue_behind_another_owners_download(start, share, service, peers, stream_service):
+@pytest.fixture
+def stalling(start, share, service):
     """The path between the nodes stalls each connection that has carried a download."""
     stalled = []
 
@@ -120,6 +122,49 @@ def test_long_streams_do_not_queue_behind_another_owners_download(start, share, 
     entry = start(join=[holder])
     share(holder, entry, "ada")
     share(holder, entry, "bob")
+    return entry, stalled
+
+
+def test_a_small_request_does_not_queue_behind_another_owners_slow_downloads(stalling):
+    entry, _ = stalling
+    with contextlib.ExitStack() as stack:
+        for _ in range(2):
+            download = stack.enter_context(Connection(entry.proxy, timeout=20 * SLOW))
+            download.send(f"GET /bytes/2000000 HTTP/1.1\r\nHost: {BOB}\r\n\r\n")
+            download.read_exactly(70_000)
+            assert request(entry.proxy, "POST", host=ADA, body=b"echo", timeout=20 * SLOW).body == b"echo"
+
+
+def test_a_request_takes_a_busy_link_if_no_other_can_be_dialled(start, share):
+    holder = start()
+    entry = start(join=[holder])
+    share(holder, entry, "ada")
+    with Connection(entry.proxy, timeout=20 * SLOW) as client, Connection(entry.proxy, timeout=20 * SLOW) as download:
+        assert client.request("GET", host=ADA).status == 200
+        download.send(f"GET /endless HTTP/1.1\r\nHost: {ADA}\r\n\r\n")
+        download.read_exactly(200_000)
+        # The supervisor dials for its workers.
+        entry.send_signal(signal.SIGSTOP)
+        try:
+            assert client.request("POST", host=ADA, body=b"echo").body == b"echo"
+        finally:
+            entry.send_signal(signal.SIGCONT)
+
+
+def test_small_requests_and_idle_streams_need_no_further_links(start, share):
+    holder = start()
+    entry = start(join=[holder])
+    share(holder, entry, "ada")
+    with subscribed(entry.proxy, ADA, 20), Connection(entry.proxy, timeout=20 * SLOW) as client:
+        before = metric(entry, LINKS)
+        for _ in range(30):
+            assert client.request("GET", "/bytes/10000", host=ADA).status == 200
+        with subscribed(entry.proxy, ADA, 20):
+            assert metric(entry, LINKS) == before
+
+
+def test_long_streams_do_not_queue_behind_another_owners_download(stalling, peers, stream_service):
+    entry, stalled = stalling
     with contextlib.ExitStack() as stack:
         raw, events, download, raw_download = (stack.enter_context(Connection(entry.proxy, timeout=20 * SLOW)) for _ in range(4))
         assert raw.request("GET", "/_piko/v1/tcp/ada", RAW).status == 101

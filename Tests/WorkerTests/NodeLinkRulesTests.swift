@@ -1,5 +1,6 @@
 // Which link between nodes carries a request, and which proofs keep a link open.
 
+import PikoBase
 import Testing
 
 @testable import PikoWorker
@@ -11,6 +12,8 @@ private final class Link: StreamLink {
     init(_ state: LinkLoad) { self.state = state }
 
     func load() -> LinkLoad { state }
+
+    func serves(_ share: LinkShare) -> Bool { share == .endpoint("0") }
 }
 
 @Suite struct NodeLinkRulesTests {
@@ -29,10 +32,36 @@ private final class Link: StreamLink {
         while places.choose(for: .endpoint("0")).wantsAnother, places.add(Link(fillsThem ? .full : .busy)) {}
         #expect(places.all.count == 4)
         #expect((places.choose(for: .endpoint("0")).link == nil) == fillsThem)
+        // This includes the one owner in 35 that has the same places.
+        #expect((1...200).allSatisfy { places.choose(for: .endpoint("\($0)")).wantsAnother })
         while places.add(Link(.free)) {}
-        // One owner in 35 has the same places.
+        #expect(places.all.count == 8)
+        #expect(places.choose(for: .endpoint("0")).link?.state != .free)
         let served = (1...UInt8(200)).count { places.choose(for: .endpoint("\($0)")).link?.state == .free }
-        #expect(served > 150)
+        #expect(served == 200)
+    }
+
+    @Test func aSlowTransferKeepsALinkBusyUntilItEndsOrRests() {
+        let start = Instant(nanoseconds: 0)
+        var transfers = LinkTransfers(now: start)
+        func isBusy(after seconds: Int) -> Bool { transfers.isBusy(now: start + .seconds(seconds)) }
+        #expect(!isBusy(after: 1))
+        transfers.reported(slot: 1, now: start + .seconds(1))
+        transfers.ended(slot: 2)
+        #expect(isBusy(after: 10))
+        #expect(!isBusy(after: 11))
+        transfers.reported(slot: 2, now: start + .seconds(12))
+        #expect(isBusy(after: 13))
+        transfers.ended(slot: 2)
+        #expect(!isBusy(after: 14))
+    }
+
+    @Test(arguments: [(1, false), (50, true)]) func finishedTransfersCountOnlyIfTheyAreFrequent(count: Int, isBusy: Bool) {
+        let start = Instant(nanoseconds: 0)
+        var transfers = LinkTransfers(now: start)
+        for _ in 0..<count { transfers.reported(slot: nil, now: start) }
+        let verdict = transfers.isBusy(now: start + .seconds(1))
+        #expect(verdict == isBusy)
     }
 
     @Test func eachOwnersStreamsHaveTheirOwnLinksUpToALimit() {

@@ -15,7 +15,7 @@ public final class LinkChannel: Channel {
 
     private let link: RelayLink
     let isOpener: Bool
-    let slot: UInt16
+    public let slot: UInt16
     #if !DEBUG
     @safe @exclusivity(unchecked)
     #endif
@@ -136,7 +136,7 @@ public final class LinkChannel: Channel {
     private func report() {
         defer { countExcess() }
         guard state.unreported >= Self.reportBytes, !state.isPaused, !state.isDead else { return }
-        link.reportCount &+= 1
+        link.reported?(self)
         link.send(frame(.window, length: exchange(&state.unreported, with: 0)))
     }
 
@@ -156,7 +156,7 @@ public final class LinkChannel: Channel {
     func peerTook(_ count: Int) {
         state.inFlight = max(0, state.inFlight - count)
         state.window = min(state.window + count, link.windows.grownBytes)
-        link.reportCount &+= 1
+        link.reported?(self)
         countExcess()
         wake()
     }

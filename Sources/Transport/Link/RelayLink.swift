@@ -60,8 +60,8 @@ public final class RelayLink: ChannelDelegate {
     /// Whether any frame but a proof ends the link.
     private var awaitsProof = false
     public private(set) var channelCount = 0
-    /// Counts the reports of progress in both directions. Only large transfers cause them.
-    public internal(set) var reportCount: UInt64 = 0
+    /// Told of each report of progress, in both directions, until the link ends. Only large transfers cause them.
+    public var reported: ((LinkChannel) -> Void)?
     let windows: LinkWindows
     /// What all channels together have in flight beyond their first windows.
     var excessBytes = 0
@@ -273,6 +273,7 @@ public final class RelayLink: ChannelDelegate {
 
     private func release(isMalformed: Bool) {
         waiting = []
+        reported = nil
         // The delegate hears first, so that requests which are sent again don't take this link.
         delegate.take()?.linkEnded(self, isMalformed: isMalformed)
         for channel in opened + accepted { channel?.fail(.reset) }

@@ -1,7 +1,8 @@
 // Which of a worker's links to one node carries a request. No I/O.
 //
 // All requests share the first link while it is free, because their frames then share system calls. Large transfers make it busy. Each
-// owner then has three of the other seven places, so that one owner can neither fill nor slow down all links.
+// owner then has three of the other seven places, so that one owner can neither fill nor slow down all links. If others keep
+// those three busy, the owner may use any place.
 
 import PikoServerSettings
 
@@ -23,6 +24,8 @@ enum LinkLoad {
 
 protocol PlacedLink: AnyObject {
     func load() -> LinkLoad
+    /// Whether a request of that owner runs on it.
+    func serves(_ share: LinkShare) -> Bool
 }
 
 /// The links to one node that take new requests.
@@ -31,6 +34,8 @@ final class LinkPlaces<Link: PlacedLink> {
         var link: Link?
         /// Whether the owner has no free link, and a place for one.
         var wantsAnother = false
+        /// Nil while all owners share the first link.
+        var share: LinkShare?
     }
 
     private var places = [Link?](repeating: nil, count: 8)
@@ -47,14 +52,19 @@ final class LinkPlaces<Link: PlacedLink> {
             wanted = 0
             return Choice(wantsAnother: true)
         }
-        let own = Self.places(of: share())
+        let share = share()
+        let own = Self.places(of: share)
         let links = own.compactMap { places[$0] }
-        if let free = links.first(where: { $0.load() == .free }) { return Choice(link: free) }
-        let empty = own.first { places[$0] == nil }
+        if let free = links.first(where: { $0.load() == .free }) { return Choice(link: free, share: share) }
+        var empty = own.first { places[$0] == nil }
+        if empty == nil, !all.contains(where: { $0.serves(share) && $0.load() != .free }) {
+            if let free = all.first(where: { $0.load() == .free }) { return Choice(link: free, share: share) }
+            empty = places.firstIndex { $0 == nil }
+        }
         if let empty { wanted = empty }
         let usable = links.filter { $0.load() != .full }
         turn += 1
-        return Choice(link: usable.isEmpty ? nil : usable[turn % usable.count], wantsAnother: empty != nil)
+        return Choice(link: usable.isEmpty ? nil : usable[turn % usable.count], wantsAnother: empty != nil, share: share)
     }
 
     /// Returns false if every place is taken.

@@ -42,6 +42,7 @@ final class PeerNode {
     /// Whether its last connection did not become a link, because it runs an older version.
     fileprivate var refusesLinks = false
     fileprivate var waiting = WaitingRequests()
+    fileprivate let freeLinkQueue: FreeLinkQueue
     fileprivate var reserve = ConnectionReserve()
     fileprivate var dialing = 0
     /// Since when connections are being made without one that was; nil: none is.
@@ -54,7 +55,8 @@ final class PeerNode {
     var proxyFault = NodeFault()
     fileprivate var adminFault = NodeFault()
 
-    fileprivate init(_ id: String, _ status: NodeStatus, _ address: SocketAddress?, pool: UpstreamPool) {
+    fileprivate init(_ id: String, _ status: NodeStatus, _ address: SocketAddress?, pool: UpstreamPool, loop: Loop) {
+        freeLinkQueue = FreeLinkQueue(loop)
         self.id = id
         mark = NodeMark.of(id)
         self.status = status
@@ -187,7 +189,7 @@ final class NodeTable {
             if status != wasThere { changed(node) }
         } else {
             nodes[id] = PeerNode(
-                id, status, address, pool: UpstreamPool(loop, idleMax: Self.idleMax, idleTimeout: idleTimeout))
+                id, status, address, pool: UpstreamPool(loop, idleMax: Self.idleMax, idleTimeout: idleTimeout), loop: loop)
         }
         noteMembers()
     }
@@ -274,8 +276,16 @@ final class NodeTable {
     func connect(_ request: Router, to node: PeerNode, for share: @autoclosure () -> LinkShare, isRepeatable: Bool, isFresh: Bool) {
         guard node.status != .unreachable else { return request.nodeFailed(node) }
         let choice = node.links.choose(for: share())
+        if choice.wantsAnother, choice.link != nil, !isFresh, let owner = choice.share, mayWaitForLink(to: node) {
+            node.freeLinkQueue.add(request) { [unowned self] in
+                if node.isGone { return request.nodeFailed(node) }
+                connect(request, to: node, for: owner, isRepeatable: isRepeatable, isFresh: false)
+            }
+            if node.dialing == 0 { dialOnce(node) }
+            return
+        }
         // The other links may lead to the worker that has just broken one.
-        if !(isFresh && node.links.hasRoom), let upstream = choice.link?.take() {
+        if !(isFresh && node.links.hasRoom), let upstream = choice.link?.take(for: choice.share) {
             if choice.wantsAnother, node.dialing == 0, loop.now >= node.doubtedUntil { dialOnce(node) }
             return request.nodeConnected(upstream, node)
         }
@@ -297,7 +307,11 @@ final class NodeTable {
         dial(node)
     }
 
-    /// The same for a long stream. Returns false if it gets no link of its own, and must use `connect`.
+    private func mayWaitForLink(to node: PeerNode) -> Bool {
+        node.freeLinkQueue.isOpen && expectsLink(to: node) && loop.now >= node.doubtedUntil
+    }
+
+    /// Like `connect`, for a long stream. Returns false if it gets no link of its own, and must use `connect`.
     func connectStream(_ request: Router, to node: PeerNode, for share: LinkShare, isFresh: Bool) -> Bool {
         guard expectsLink(to: node), node.status != .unreachable else { return false }
         let ownDial = node.streamDials.first { $0.value.share == share }?.key
@@ -343,6 +357,7 @@ final class NodeTable {
     /// The request waits no longer.
     func forget(_ request: Router, at node: PeerNode) {
         node.waiting.remove(request)
+        node.freeLinkQueue.remove(request)
         for dial in Array(node.streamDials.keys) { node.streamDials[dial]?.waiting.remove(request) }
     }
 
@@ -426,6 +441,7 @@ final class NodeTable {
             if let upstream = link.take() { request.nodeConnected(upstream, node) } else { request.nodeFailed(node) }
         }
         if !isKept { link.leave() }
+        node.freeLinkQueue.linkArrived()
     }
 
     /// The supervisor could not connect. `code`: an errno or a `DialCode`.
@@ -457,6 +473,7 @@ final class NodeTable {
     private func sendElsewhere(_ node: PeerNode) {
         mergeWaiting(node)
         for request in node.waiting.takeAll(for: .connection) { request.nodeFailed(node) }
+        node.freeLinkQueue.giveUp()
     }
 
     private func dropLateDials() {

@@ -10,22 +10,38 @@ import PikoTransport
 final class OutgoingLink: NodeLink, StreamLink {
     private final class Upstream: HTTPUpstream {
         private let link: OutgoingLink
+        private let slot: UInt16
+        /// Set while the exchange counts in the link's `exchanges`.
+        var share: LinkShare?
 
         init(_ channel: LinkChannel, of link: OutgoingLink) {
             self.link = link
+            slot = channel.slot
             // The link was there before the request, so its failure says nothing about the node.
             super.init(channel, pool: link.pool, isReused: true)
             link.upstreams[ObjectIdentifier(self)] = self
         }
 
-        override func ended() { link.upstreams[ObjectIdentifier(self)] = nil }
+        override func becameIdle() { endExchange() }
+
+        override func ended() {
+            endExchange()
+            link.upstreams[ObjectIdentifier(self)] = nil
+        }
+
+        private func endExchange() {
+            link.transfers.ended(slot: slot)
+            guard let share = share.take(), let count = link.exchanges[share] else { return }
+            link.exchanges[share] = count > 1 ? count - 1 : nil
+        }
     }
 
     let node: PeerNode
     private let pool: UpstreamPool
     private var upstreams: [ObjectIdentifier: Upstream] = [:]
-    /// The link's `reportCount` when it was last looked at, and whether it had grown fast by then.
-    private var sample = (reports: UInt64(0), time: Instant(nanoseconds: 0), isBusy: false)
+    private var transfers: LinkTransfers
+    /// How many exchanges each owner has here, as far as `take` was told.
+    private var exchanges: [LinkShare: Int] = [:]
     private var watch = LinkSilence()
     private lazy var silence = CallbackTimer(links.loop) { [unowned self] in checkSilence() }
     private lazy var disuse = CallbackTimer(links.loop) { [unowned self] in checkUse() }
@@ -33,15 +49,17 @@ final class OutgoingLink: NodeLink, StreamLink {
     /// Queued frames stay when their client leaves, so the windows alone do not bound the queue.
     private static let backlogBytesMax = 33_554_432
     private static let disuseTime = Duration.seconds(3_600)
-    /// A link is busy if it has more than one report in this time, which is about 650 KB a second.
-    private static let sampleTime = Duration.milliseconds(100)
 
     init(_ carrier: TLSChannel, to node: PeerNode, in links: NodeLinks) {
         self.node = node
         pool = UpstreamPool(links.loop, idleMax: 1_024, idleTimeout: NodeTable.idleTime)
+        transfers = LinkTransfers(now: links.loop.now)
         super.init(carrier, in: links)
         links.telemetry.nodeConnectionOpened()
-        sample.time = links.loop.now
+        relay.reported = { [unowned self] channel in
+            let isOver = (channel.delegate as? Upstream)?.isIdle ?? false
+            transfers.reported(slot: isOver ? nil : channel.slot, now: self.links.loop.now)
+        }
         disuse.schedule(after: Self.disuseTime)
     }
 
@@ -49,10 +67,17 @@ final class OutgoingLink: NodeLink, StreamLink {
     static func beginExchange(on channel: Channel) { (channel as? LinkChannel)?.begin { $0.append(UInt8(0)) } }
 
     /// A connection for one request; nil if the link is full.
-    func take() -> HTTPUpstream? {
+    func take(for share: LinkShare? = nil) -> HTTPUpstream? {
         noteUse()
-        return pool.take() ?? relay.open().map { Upstream($0, of: self) }
+        let taken = pool.take() ?? relay.open().map { Upstream($0, of: self) }
+        if let share, let upstream = taken as? Upstream {
+            upstream.share = share
+            exchanges[share, default: 0] += 1
+        }
+        return taken
     }
+
+    func serves(_ share: LinkShare) -> Bool { exchanges[share] != nil }
 
     /// A channel for one exchange, which the caller owns.
     func open() -> Channel? {
@@ -67,14 +92,9 @@ final class OutgoingLink: NodeLink, StreamLink {
     func load() -> LinkLoad {
         if carrier.pendingBytes > Self.backlogBytesMax { return .full }
         if relay.isFull, pool.count == 0 { return .full }
-        // Transfers that are over leave the link warm for the next one.
-        if isIdle { sample = (relay.reportCount, links.loop.now, false) }
-        let elapsed = links.loop.now - sample.time
-        if elapsed >= Self.sampleTime {
-            let reports = Double(relay.reportCount &- sample.reports)
-            sample = (relay.reportCount, links.loop.now, reports > elapsed / Self.sampleTime)
-        }
-        return sample.isBusy || relay.isCongested ? .busy : .free
+        let now = links.loop.now
+        if isIdle { transfers.allEnded(now: now) }
+        return transfers.isBusy(now: now) || relay.isCongested ? .busy : .free
     }
 
     override func leave() {
