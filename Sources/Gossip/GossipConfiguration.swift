@@ -72,7 +72,7 @@ public struct GossipConfiguration: Equatable, Sendable {
     /// The time between two rounds of gossip.
     public var interval: Duration = .milliseconds(100)
     /// The most bytes of a packet, envelope included: 256 … 65,000.
-    public var packetBytesMax = 1_400
+    public var packetBytesMax = 1_200
     /// Without an answer for so long, a probe is repeated and others are asked to help; after three times as long the node is
     /// suspected. Nil: three intervals, at least 300 ms.
     public var probeTimeout: Duration?

@@ -44,7 +44,8 @@ extension ServerConfig {
         public var bindAddress = BindAddress(host: "", port: 8003)
         public var advertiseAddress = AdvertiseAddress()
         public var interval = Duration.milliseconds(100)
-        public var packetBytesMax = 1_400
+        /// With its headers, such a packet fits IPv6's smallest MTU, and so any usual VPN.
+        public var packetBytesMax = 1_200
         /// The first one signs, all verify. Those of `secretKeyFiles` come after those that are written here.
         public var secretKeys: [String] = []
         public var secretKeyFiles: [String] = []
