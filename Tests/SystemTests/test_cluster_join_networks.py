@@ -1,12 +1,15 @@
 """Joining and restarting on real networks: two machines around a router, with firewalls, NAT, a bridge and changing addresses."""
 # ruff: noqa: F811
 
+import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
 
 from peer.http1 import wait_until
+from programs import ROOT
 from support.joined import DEADLINE
 from support.machines import network  # noqa: F401
 
@@ -46,6 +49,81 @@ def test_join_names_the_public_addresses_behind_nat(network):
     first.invite("--address", "203.0.113.1")
     new.start(*words, "--address", "203.0.113.2")
     first.sees("203.0.113.1", "203.0.113.2")
+
+
+def test_the_guide_joins_three_regions_behind_nat(network):
+    section = (ROOT / "docs/guides/cluster.md").read_text().partition("## Across regions")[2]
+    [flags] = re.findall("^piko server invite-node (.*)", section, re.MULTILINE)
+    [arguments] = re.findall("^piko server join (.*)", section, re.MULTILINE)
+    nodes = {f"192.0.2.{number}": network.machine(f"10.{number}.0") for number in (1, 2, 3)}
+    for public, node in nodes.items():
+        network.hide(node, public)
+    first = nodes["192.0.2.1"]
+    first.start(*network.first_words)
+    for public in "192.0.2.2", "192.0.2.3":
+        token = first.invite(*flags.split())[3]
+        nodes[public].start("join", *arguments.replace("TOKEN", token).replace("192.0.2.2", public).split())
+        assert "cannot reach" not in nodes[public].server.output
+    for node in nodes.values():
+        node.sees(*nodes)
+
+
+def two_nodes(network):
+    first, second = network.machine("10.1.0"), network.machine("10.2.0")
+    first.start(*network.first_words)
+    second.start(*first.invite())
+    first.sees(first.address, second.address)
+    return first, second
+
+
+@pytest.mark.parametrize("is_inbound", [True, False], ids=["inbound", "outbound"])
+def test_join_warns_of_each_closed_port_of_another_node(network, is_inbound):
+    first, second = two_nodes(network)
+    new = network.machine("10.3.0")
+    source, target = (second, new) if is_inbound else (new, second)
+    network.firewall(f"-A FORWARD -s {source.address} -d {target.address} -m conntrack --ctstate NEW -j DROP")
+    new.start(*first.invite())
+    text = new.server.output
+    for protocol, port in PORTS:
+        assert f"{target.address}:{port} by {protocol.upper()}" in text, text
+    assert text.count("cannot reach") == text.count(second.id) == len(PORTS), text
+    assert f"give {'this' if is_inbound else 'that'} node a reachable address, set cluster.gossip.advertise_addr" in text
+
+
+def test_join_works_while_a_node_is_down(network):
+    first, second = two_nodes(network)
+    third, fourth = network.machine("10.3.0"), network.machine("10.4.0")
+    words = first.invite()
+    second.server.kill()
+    # The cluster has probably not noticed yet.
+    third.start(*words)
+    first.sees(first.address, third.address)
+    fourth.start(*first.invite())
+    assert "cannot reach" not in fourth.server.output
+    first.sees(first.address, third.address, fourth.address)
+
+
+def test_the_advice_opens_a_private_cluster_to_another_region(network):
+    first, second = two_nodes(network)
+    new, public = network.machine("10.3.0"), "203.0.113.1"
+    network.firewall(f"-t raw -A PREROUTING -s {new.address} -d {first.address} -j DROP")
+    network.firewall(f"-t nat -A PREROUTING -d {public} -j DNAT --to {first.address}")
+    network.firewall(f"-t nat -A POSTROUTING -s {first.address} -d {new.address} -j SNAT --to {public}")
+    words = first.invite()
+    words[1] = public
+    settings = {"cluster.gossip.advertise_addr": f"{public}:8003", "proxy.advertise_addr": public}
+    for text in new.refusal(words), first.piko("server", "invite-node", "--address", public, *first.control).stderr:
+        assert all(word in text for word in [*settings, "node.yaml"]) and "invite-node --address" not in text, text
+
+    assert first.server.stop() == 0
+    file = first.state / "node.yaml"
+    kept = [line for line in file.read_text().splitlines() if "advertise_addr" not in line]
+    file.write_text("\n".join(kept + [f'{key}: "{value}"' for key, value in settings.items()]))
+    first.start(*network.first_words)
+    first.sees(public, second.address)
+    new.start(*first.invite())
+    assert "cannot reach" not in new.server.output
+    new.sees(public, second.address, new.address)
 
 
 def test_nodes_ignore_a_bridge_and_survive_new_addresses(network, tmp_path):

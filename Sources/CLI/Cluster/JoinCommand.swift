@@ -40,7 +40,7 @@ enum JoinCommand {
         }
         guard let peer = try Questioner().resolve(host, port).first else { throw CommandFailure("piko: \(host) has no address") }
         let address = try ownAddress(ClusterCommands.value("address", invocation) ?? "", towards: peer, isFree: !install.isService)
-        let answer = try redeem(token, at: peer, as: address, invocation)
+        let (answer, warnings) = try redeem(token, at: peer, as: address, invocation)
         do throws(CommandFailure) {
             let settings = try ConfigurationFile.reporting { () throws(ConfigError) in try SharedKeys.bundle(answer["settings"]) }
             let proxy = ClusterCommands.value("proxy.bind-addr", invocation) ?? settings.values["proxy.bind_addr"]
@@ -61,7 +61,7 @@ enum JoinCommand {
                 note += "Warning: this node listens on all of its addresses (\(shared)), even if other nodes use only one. "
                 note += "To choose one, set this node's own \(port).bind_addr.\n"
             }
-            return try install.start(files: files, note: note)
+            return try install.start(files: files, note: note + warnings)
         } catch {
             throw CommandFailure("\(error.message)\nThe token is used now. Get a new one with piko server invite-node.")
         }
@@ -70,7 +70,7 @@ enum JoinCommand {
     /// Tests the way between the machines, and then trades the token for the cluster's keys and settings.
     private static func redeem(
         _ token: JoinToken, at peer: SocketAddress, as address: NodeAddress, _ invocation: Invocation
-    ) throws(CommandFailure) -> JSONValue {
+    ) throws(CommandFailure) -> (answer: JSONValue, warnings: String) {
         func ask(_ step: PortKnock.Step?, _ details: JSONValue = .null) throws(CommandFailure) -> JSONValue {
             let request = details.updating(fields: [
                 "time": .count(SystemClock.unixNanoseconds / 1_000_000_000), "address": .string(address.advertised.description),
@@ -80,9 +80,13 @@ enum JoinCommand {
         }
         let plan = try ask(.plan)
         // Version 0.4.0 knows no steps.
-        if plan["keys"] != nil { return plan }
+        if plan["keys"] != nil { return (plan, "") }
         try JoinTrial(plan: plan, own: address).run(invocation, peer: peer) { details throws(CommandFailure) in try ask(.knock, details) }
-        return try ask(nil)
+        let trials = MemberTrials(own: address, invocation: invocation)
+        let warnings = try trials.warnings(about: plan["members"]?.array ?? []) { step, details throws(CommandFailure) in
+            try ask(step, details)
+        }
+        return (try ask(nil), warnings)
     }
 
     /// `isFree`: whether no server of ours may hold the port.

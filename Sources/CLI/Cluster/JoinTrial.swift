@@ -1,8 +1,9 @@
-// Proves that this machine and the inviting node reach each other on every port that nodes need. It changes nothing on either machine.
+// Proves that this machine and one node reach each other on every port that nodes need. It changes nothing on either machine.
 
 internal import Glibc
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDocuments
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoMemory
@@ -11,8 +12,11 @@ internal import PikoReactor
 
 /// The joining machine's half. The other half is the supervisor's `CallBack`.
 final class JoinTrial {
+    /// Sends the members of a `knock` request to the node.
+    typealias Ask = (JSONValue) throws(CommandFailure) -> JSONValue
+
     /// One port in one direction.
-    fileprivate final class Way {
+    final class Way {
         let address: SocketAddress
         let isUDP: Bool
         let isInbound: Bool
@@ -23,6 +27,8 @@ final class JoinTrial {
             self.isUDP = isUDP
             self.isInbound = isInbound
         }
+
+        var text: String { "\(address) by \(isUDP ? "UDP" : "TCP")" }
     }
 
     private let loop: Loop
@@ -33,12 +39,13 @@ final class JoinTrial {
     private var knocks: [(way: Way, knock: PortKnock)] = []
     /// A port that the node needs and can't have.
     private var taken: SocketAddress?
+    private var untested = ""
     private var closers: [() -> Void] = []
 
     /// How long each round waits, in milliseconds.
     private static let pauses = [20, 100, 400, 1_000, 1_500]
 
-    /// `plan`: the inviting node's answer to that step.
+    /// `plan`: the node's answer to that step.
     init(plan: JSONValue, own: NodeAddress) throws(CommandFailure) {
         do throws(SystemError) {
             loop = try Loop(backend: .epoll)
@@ -50,31 +57,56 @@ final class JoinTrial {
         mark = Array(plan.text("mark").utf8)
     }
 
-    /// `ask` sends the members of a `knock` request to the inviting node.
-    func run(_ invocation: Invocation, peer: SocketAddress, ask: (JSONValue) throws(CommandFailure) -> JSONValue) throws(CommandFailure) {
-        defer {
-            for close in closers { close() }
-            for (_, knock) in knocks { knock.close() }
-            loop.runTurn(until: loop.now)
-        }
+    /// Fails unless all ways to and from the inviting node are open.
+    func run(_ invocation: Invocation, peer: SocketAddress, ask: Ask) throws(CommandFailure) {
+        let closed = try test(invocation, reached: peer, ask: ask)
+        if !untested.isEmpty { Output.complain(untested) }
+        guard closed.isEmpty else { throw CommandFailure(explanation(peer: peer)) }
+    }
+
+    /// Returns the closed ways. `reached`: an address of the node that has answered already.
+    func test(_ invocation: Invocation, reached: SocketAddress? = nil, ask: Ask) throws(CommandFailure) -> [Way] {
+        defer { closeSockets() }
         listen(invocation)
         if let taken {
             throw CommandFailure("piko: another program uses \(taken); stop it, and repeat this command. The token still works.")
         }
+        ways += outboundWays.filter { $0.isUDP || $0.address != reached }
+        return try runRounds(ask)
+    }
+
+    /// The same for a node that takes no part. Only connections to its TCP ports can be tested.
+    func testWithoutHelp() throws(CommandFailure) -> [Way] {
+        defer { closeSockets() }
+        ways = outboundWays.filter { !$0.isUDP }
+        return try runRounds { _ throws(CommandFailure) in .null }
+    }
+
+    private var outboundWays: [Way] {
+        var found: [Way] = []
         if let gossip = SocketAddress(text: plan.text("gossip_addr")) {
-            ways.append(Way(gossip, isUDP: true, isInbound: false))
-            if gossip != peer { ways.append(Way(gossip, isInbound: false)) }
+            found = [Way(gossip, isUDP: true, isInbound: false), Way(gossip, isInbound: false)]
         }
-        if let proxy = SocketAddress(text: plan.text("proxy_addr")), !proxy.isLoopback || peer.isLoopback {
-            ways.append(Way(proxy, isInbound: false))
+        if let proxy = SocketAddress(text: plan.text("proxy_addr")), !proxy.isLoopback || own.bound.isLoopback {
+            found.append(Way(proxy, isInbound: false))
         }
+        return found
+    }
+
+    private func runRounds(_ ask: Ask) throws(CommandFailure) -> [Way] {
         for pause in Self.pauses where !closed.isEmpty { try round(waiting: .milliseconds(pause), ask) }
-        guard closed.isEmpty else { throw CommandFailure(explanation(peer: peer)) }
+        return closed
+    }
+
+    private func closeSockets() {
+        for close in closers { close() }
+        for (_, knock) in knocks { knock.close() }
+        loop.runTurn(until: loop.now)
     }
 
     private var closed: [Way] { ways.filter { !$0.isOpen } }
 
-    private func round(waiting pause: Duration, _ ask: (JSONValue) throws(CommandFailure) -> JSONValue) throws(CommandFailure) {
+    private func round(waiting pause: Duration, _ ask: Ask) throws(CommandFailure) {
         for way in closed where !way.isInbound {
             if way.isUDP {
                 PortKnock.sendDatagram(mark, from: own.bound, to: way.address, loop)
@@ -139,19 +171,25 @@ final class JoinTrial {
     }
 
     private func skip(_ address: SocketAddress, _ error: SystemError) {
-        if error.code == EADDRINUSE { taken = address } else { Output.complain("warning: cannot test the way to \(address): \(error)\n") }
+        if error.code == EADDRINUSE { taken = address } else { untested += "warning: cannot test the way to \(address): \(error)\n" }
     }
 
     private func explanation(peer: SocketAddress) -> String {
         var lines = closed.map { way in
             let subject = way.isInbound ? "\(peer.host) cannot reach this machine" : "this machine cannot reach the inviting node"
-            return "piko: \(subject) at \(way.address) by \(way.isUDP ? "UDP" : "TCP")"
+            return "piko: \(subject) at \(way.text)"
         }
         let seen = VisibleText.escaping(plan.text("seen_as"))
         if seen != own.advertised.host, closed.contains(where: \.isInbound), !ways.contains(where: { $0.isInbound && $0.isOpen }) {
             lines.append("The inviting node sees this machine as \(seen). If this machine is behind NAT, add --address \(seen).")
         }
         if closed.contains(where: { !$0.isInbound && $0.address.host != peer.host }) {
+            // A node that has peers can change its address only by a restart, which ends its tokens.
+            if plan["has_peers"] == .bool(true) {
+                lines.append("To give the inviting node the address \(peer.host), \(PathAdvice.newAddress).")
+                lines.append("Then get a new token. If only a firewall is in the way, open it, and use this token again.")
+                return lines.joined(separator: "\n")
+            }
             lines.append("If the inviting node is behind NAT, run piko server invite-node --address \(peer.host) there.")
         }
         lines.append("Let these ports through the firewalls between the nodes, and repeat this command. The token still works.")

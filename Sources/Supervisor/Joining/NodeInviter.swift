@@ -24,6 +24,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     private let ledger: GiftLedger
     private let disconnects: DisconnectService
     private let cluster: () -> Cluster?
+    private let steps: JoinSteps
     private var invitations = Invitations()
     private var refusals: UInt64 = 0
     private var keysDifferSince: UInt64?
@@ -44,15 +45,17 @@ final class NodeInviter: NodeFeature, OperationSource {
         self.ledger = ledger
         self.disconnects = disconnects
         self.cluster = cluster
+        steps = JoinSteps(parts, shared: shared)
     }
 
     private var config: ServerConfig { lifecycle.setup.config }
 
     func start() {
+        steps.start()
         parts.calls.guestSecrets = { [unowned self] in invitations.secrets }
         parts.calls.serveGuest = { [unowned self] secret, host, request, reply in
             do throws(ConfigError) {
-                reply(try answer(secret, JSONValue(document: request) ?? .null, from: host).documentBytes)
+                try answer(secret, JSONValue(document: request) ?? .null, from: host) { reply($0.documentBytes) }
             } catch {
                 refusals += 1
                 parts.log.warn(.cluster, "a machine could not join") { $0.field("err", error.message) }
@@ -101,7 +104,8 @@ final class NodeInviter: NodeFeature, OperationSource {
             return publish(try firstSettings(stored), life: life, turn)
         }
         guard config.isAlone || cluster.known.isEmpty && stored.hasClusterKey else {
-            throw ConfigError("--address: the cluster knows this node as \(cluster.machine.local.address.text); leave the flag out")
+            let known = cluster.machine.local.address.text
+            throw ConfigError("--address: the cluster knows this node as \(known). To change its address, \(PathAdvice.newAddress)")
         }
         let address = try chooseAddress(text, stored, current: cluster.gossipAddress)
         stored.node = stored.node.removing(["cluster.gossip.advertise_addr", "proxy.advertise_addr"])
@@ -189,7 +193,9 @@ final class NodeInviter: NodeFeature, OperationSource {
     // MARK: Joining
 
     /// Only a successful request without a step spends the token.
-    private func answer(_ secret: [UInt8], _ request: JSONValue, from host: String) throws(ConfigError) -> JSONValue {
+    private func answer(_ secret: [UInt8], _ request: JSONValue, from host: String, reply: @escaping (JSONValue) -> Void)
+        throws(ConfigError)
+    {
         if let refusal = invitations.refusal(of: secret, now: parts.loop.now) {
             throw ConfigError("\(refusal); get a new one with piko server invite-node")
         }
@@ -208,29 +214,17 @@ final class NodeInviter: NodeFeature, OperationSource {
         if peers.contains(request.text("address")) {
             throw ConfigError("a running node has the address \(request.text("address")); choose another with --address")
         }
-        if request["step"] != nil { return try testWay(request, from: host, in: cluster) }
+        if request["step"] != nil { return try steps.answer(request, from: host, in: cluster, reply: reply) }
         var files = tokenKeys
         (files[StoredSettings.clusterKeyName], files[RecordsKey.fileName]) = (Array(clusterKey.utf8), Array(recordsKey.text.utf8))
         let settings = try shared.current()
         invitations.use(secret)
         parts.audit.note(action: "node.join", object: String(request.text("address").prefix(64)), author: "join token")
-        return JSONValue(fields: [
+        let welcome = JSONValue(fields: [
             "settings": settings.json, "keys": .object(files.map { JSONMember($0.key, JSONValue(base64: $0.value)) }),
             "peers": JSONValue(strings: Array(peers.prefix(Self.peersMax))),
         ])
-    }
-
-    private func testWay(_ request: JSONValue, from host: String, in cluster: Cluster) throws(ConfigError) -> JSONValue {
-        switch PortKnock.Step(rawValue: request.text("step")) {
-        case .plan:
-            let proxy = try shared.current().values["proxy.bind_addr"]
-            return JSONValue(fields: [
-                "mark": .string(cluster.callBack.newMark()), "seen_as": .string(host), "gossip_addr": .string(cluster.advertised.gossip),
-                "proxy_addr": .string(cluster.advertised.proxy), "proxy_bind_addr": .string(proxy.isEmpty ? ":443" : proxy),
-            ])
-        case .knock: return JSONValue(fields: ["heard": .bool(cluster.callBack.knock(request, from: cluster.gossipAddress))])
-        case nil: throw ConfigError("the new machine's version is too new for this node; upgrade this node first")
-        }
+        reply(welcome)
     }
 
     // MARK: New keys

@@ -189,6 +189,8 @@ class Reader:
         self.dns.publish(self.nodes, guide.block("192.0.2.2"))
         self.ada.follow(guide.block("redundancy"))
         self.expect("the share with two tunnels", page("ada-api"), 200)
+        # These machines share one network. test_cluster_join_networks.py follows this block behind NAT.
+        guide.block("invite-node --address")
         [self.bob_token] = tokens_in(self.second.run(guide.block("invite bob")))
         self.expect("the new bob's tunnel", tunnel("bob").holding(self.bob_token), 101)
         self.expect("the new bob at the database", stream("ada-db").holding(self.bob_token), 401)

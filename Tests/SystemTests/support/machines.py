@@ -26,12 +26,36 @@ class Machine(namespaces.Host):
 
     def start(self, *words, wrapper=()):
         self.server = Program(self.command(*wrapper, BIN / "piko", "server", *words, *self.flags), name=self.address)
-        self.server.wait_log("server ready")
+        self.server.wait_log("server ready", timeout=60)
+        self.id = self.server.wait_log("this node in its cluster")["node-id"]
         wait_until(lambda: self.get("/ready").status == 200, DEADLINE, self.server.tail, 0.05)
 
     def get(self, target):
         with self.inside():
             return request(("127.0.0.1", 8002), target=target, host="localhost")
+
+    def ask(self, *words):
+        """The output of a command that talks to this machine's node."""
+        done = self.piko(*words, *self.control)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def status(self, topic):
+        """Of the whole cluster."""
+        done = self.piko("server", "status", topic, "--output", "json")
+        assert done.stdout, done
+        return json.loads(done.stdout)
+
+    def problems(self):
+        return self.status("problems")
+
+    def events(self):
+        """The oldest first."""
+        return sorted(json.loads(self.ask("events", "--output", "json")), key=lambda event: event["id"])
+
+    def holders(self, endpoint):
+        """The IDs of the nodes that have its agents."""
+        return [node for row in self.status("endpoints") if row["endpoint"] == endpoint for node in row["nodes"].split()]
 
     def invite(self, *flags):
         return shlex.split(self.piko("server", "invite-node", *self.control, *flags).stdout)[2:]
@@ -53,20 +77,22 @@ class Machine(namespaces.Host):
 
 
 class Network:
-    def __init__(self, folder):
+    def __init__(self, folder, name="net", hosts=(DOMAIN, f"*.{DOMAIN}")):
+        """`hosts`: those of the certificate. The first is the domain."""
+        self.name = f"piko{os.getpid()}-{name}"
         self.folder, self.machines = folder, []
-        self.router = namespaces.Host(f"piko{os.getpid()}-router", "")
+        self.router = namespaces.Host(f"{self.name}-router", "")
         namespaces.run("ip", "netns", "add", self.router.name)
         self.router.run("sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward")
         key, certificate = folder / "key", folder / "cert"
-        names = f"DNS:{DOMAIN},DNS:*.{DOMAIN}"
+        names = ",".join(f"DNS:{host}" for host in hosts)
         words = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName={names}"
         namespaces.run("openssl", *words.split(), "-keyout", key, "-out", certificate)
-        self.first_words = ["--domain", DOMAIN, "--proxy.tls.cert", certificate, "--proxy.tls.key", key]
+        self.first_words = ["--domain", hosts[0], "--proxy.tls.cert", certificate, "--proxy.tls.key", key]
 
     def machine(self, subnet):
         link = f"v{len(self.machines)}"
-        machine = Machine(f"piko{os.getpid()}-{link}", f"{subnet}.2", self.folder)
+        machine = Machine(f"{self.name}-{link}", f"{subnet}.2", self.folder)
         namespaces.run("ip", "netns", "add", machine.name)
         self.machines.append(machine)
         self.router.run("ip", "link", "add", link, "up", "type", "veth", "peer", "name", "eth", "netns", machine.name)
