@@ -120,7 +120,8 @@ private func count(_ text: String, _ other: String) -> Int { text.lowercased().r
         cluster.say("e", on: "a", ["b": 1_000_000, "c": 1])
         let client = try cluster["a"].client()
         #expect(try client.get().contains("b\n"))
-        for status in [NodeStatus.draining, .unreachable] {
+        // The path to a node that has just returned may be flapping.
+        for status in [NodeStatus.draining, .unreachable, .active, .unreachable] {
             cluster["a"].introduce("b", status)
             for _ in 0..<5 { #expect(try client.get().contains("\r\n\r\nc\n")) }
         }

@@ -68,6 +68,7 @@ final class PeerNode {
     fileprivate func rank(_ now: Instant) -> Int {
         if status == .unreachable || now < doubtedUntil { return 2 }
         if let dialingSince, now - dialingSince >= NodeTable.doubtTime { return 2 }
+        if let lostAt, now - lostAt < NodeTable.flapTime { return 1 }
         return status == .draining ? 1 : 0
     }
 }
@@ -133,6 +134,8 @@ final class NodeTable {
     static let doubtTime = Duration.seconds(1)
     static let doubtFactor = 6
     static let doubtMax = Duration.seconds(30)
+    /// Other nodes are preferred for this long after a node's loss, because its path may be flapping.
+    static let flapTime = Duration.seconds(30)
     /// How long nothing is dialled after descriptors ran out.
     private static let shortagePause = Duration.milliseconds(50)
 
