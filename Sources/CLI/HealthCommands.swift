@@ -30,7 +30,7 @@ enum HealthCommands {
         var ignored = ""
         let hosts = HostNames(config)
         let health = try ask(config, warnings: &ignored) { node, reason in
-            let text = "this node doesn't answer (\(reason)); check its machine and network" + hosts.suffix(node)
+            let text = "this node doesn't answer (\(reason)); check its machine and network; \(PathAdvice.redundancy)" + hosts.suffix(node)
             rows.append(ProblemRow(severity: .critical, subject: "node \(node)", kind: Problem.Kind.nodeUnreachable.rawValue, text: text))
         }
         rows += health.nodeProblems.map { node, problem in

@@ -71,6 +71,95 @@ private final class World: EndpointDirectory {
     var words: String { events.map { $0.kind.rawValue }.joined(separator: " ") }
 }
 
+/// Visitors come to node v, and the agent is at node a.
+@Suite struct PathEventTests {
+    private static let good = TrafficSample(requests: 10, milliseconds: 350)
+    private static let bad = TrafficSample(requests: 10, failures: 3, cause: .nodeUnreachable)
+
+    @Test(arguments: [(5, "", ""), (30, "failing recovered", ""), (120, "failing recovered", "started ended")])
+    func aBadPath(seconds: Int, words: String, messages: String) {
+        let world = World()
+        world.pass(seconds) { world.services.add(Self.bad, of: "web", from: "v") }
+        world.pass(60) { world.services.add(Self.good, of: "web", from: "v") }
+        #expect(world.words == words)
+        #expect(world.messages == messages)
+        if let first = world.events.first { #expect(first.detail == "node v can't reach its agent at node a; 6 requests failed") }
+    }
+
+    @Test(arguments: [(9, "online"), (30, "online offline online")])
+    func aFailoverIsNoBadPath(seconds: Int, words: String) {
+        let world = World()
+        world.set(.present, for: 13)
+        world.set(.stranded(node: "a"), for: 0)
+        world.pass(seconds) { world.services.add(Self.bad, of: "web", from: "v") }
+        world.holders = ["b"]
+        world.set(.present, for: 0)
+        world.pass(5) { world.services.add(Self.bad, of: "web", from: "v") }
+        world.pass(120) { world.services.add(Self.good, of: "web", from: "v") }
+        #expect(world.words == words)
+        #expect(world.messages.isEmpty)
+    }
+
+    @Test func aNodesAlertStandsForItsEndpoints() {
+        let world = World()
+        let problem = ProblemEntry(Problem(.nodeUnreachable, .critical, of: .node("a"), since: 0, "node v can't connect").json)
+        world.pass(300) {
+            world.history.note(problem, from: "v", at: world.now)
+            for number in 0..<20 { world.services.add(Self.bad, of: "pump-\(number)", from: "v") }
+        }
+        #expect(world.book.openKeys(.failing).count == 20)
+        let counts = world.outbox.waiting.compactMap { JSONValue(document: Array($0.value.text.utf8))?["data"]?.number("count") }
+        #expect(counts == [1])
+    }
+
+    @Test func theNextRecorderGetsTheFailuresOnce() {
+        let former = World()
+        let next = World()
+        for _ in 0..<2 {
+            former.pass(5) { former.services.add(Self.bad, of: "web", from: "v") }
+            for (name, sample) in former.services.handOver(at: former.now) {
+                next.services.add(TrafficSample(json: sample.json(endpoint: name.text)), of: name.text, from: "former")
+            }
+            next.pass(5)
+        }
+        #expect(former.words.isEmpty)
+        #expect(next.events.map(\.detail) == ["node v can't reach its agent at node a; 6 requests failed"])
+    }
+
+    /// The seconds at which node a is lost briefly. The question comes at second 100.
+    @Test(arguments: [([80, 90], false), ([70, 80, 90], true), ([0, 50, 99], true), ([0, 10, 90], false), ([10, 20, 30], false)])
+    func aFlappingPathIsAProblem(losses: [Int], isListed: Bool) {
+        var watch = FlapWatch()
+        for second in losses {
+            let states: [Set<String>] = [["a", "gone"], ["a", "gone"], ["gone"]]
+            for state in states { watch.note(unreachable: state, at: UnixTime(seconds: Int64(second))) }
+        }
+        #expect(watch.problems(reporter: "v", at: UnixTime(seconds: 100)).count == (isListed ? 1 : 0))
+    }
+
+    private static let returns: [(live: String, end: OutageCause?, seconds: Int, cause: String)] = [
+        ("b", nil, 60, "node_unreachable"),
+        ("a", nil, 20, "node_unreachable"),
+        ("a", .broken, 20, "node_unreachable"),
+        ("a", nil, 60, "no_agent"),
+        ("a", .broken, 60, "link_closed"),
+        ("a", .stopped, 5, "agent_stopped"),
+    ]
+
+    @Test(arguments: returns.indices) func aNodeReturnsWithoutTheAgent(index: Int) {
+        let row = Self.returns[index]
+        let world = World()
+        let start = world.now
+        world.set(.stranded(node: "a"), for: 100)
+        world.set(.absent, for: 0)
+        if let end = row.end { world.outages.note(AgentEnd(cause: end, time: world.now), of: "web") }
+        world.pass(row.seconds) { world.outages.reviewLostNodes(live: ["v", row.live], isComplete: true, at: world.now) }
+        #expect(world.events.last?.cause == row.cause)
+        #expect(world.book[Condition.Key(.outage, "web")]?.since == start)
+        #expect(world.messages == "started")
+    }
+}
+
 @Suite struct EventWatchTests {
     private static let outages: [(seconds: Int, end: OutageCause, lock: OutageCause?, cause: String?, messages: Int)] = [
         (2, .stopped, nil, nil, 0),
@@ -111,7 +200,7 @@ private final class World: EndpointDirectory {
         let world = World()
         let usual = TrafficSample(requests: 10, milliseconds: 350)
         for (sample, seconds) in [(usual, 120), (row.sample, row.seconds), (usual, 120)] {
-            world.pass(seconds) { world.services.add(sample, of: "web") }
+            world.pass(seconds) { world.services.add(sample, of: "web", from: "a") }
         }
         #expect(world.words == row.words)
         #expect(world.outbox.waiting.count == row.messages)
@@ -119,7 +208,7 @@ private final class World: EndpointDirectory {
 
     @Test func aServiceThatAlwaysTakesLongIsNotSlow() {
         let world = World()
-        world.pass(300) { world.services.add(TrafficSample(requests: 2, milliseconds: 60_000), of: "web") }
+        world.pass(300) { world.services.add(TrafficSample(requests: 2, milliseconds: 60_000), of: "web", from: "a") }
         #expect(world.words.isEmpty)
     }
 
@@ -210,7 +299,7 @@ private final class World: EndpointDirectory {
 
     @Test func anAgentWithoutReportsDoesNotRecoverByThem() {
         let world = World()
-        world.pass(20) { world.services.add(TrafficSample(requests: 5, failures: 5, cause: .serviceError), of: "web") }
+        world.pass(20) { world.services.add(TrafficSample(requests: 5, failures: 5, cause: .serviceError), of: "web", from: "a") }
         world.pass(600)
         #expect(world.words == "failing")
     }

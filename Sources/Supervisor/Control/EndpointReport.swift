@@ -19,7 +19,9 @@ enum EndpointReport {
         let stranded = routes.remote.stranded(countMax: routes.limits.offlineMax).filter { routes.localCount($0.endpoint) == 0 }
             .map { ($0.endpoint, now - (registry.unreachableSince[$0.node] ?? now), Optional($0.node)) }
         for (name, at, node) in offline + stranded {
-            endpoints[name, default: EndpointState()].lostNode = node
+            // A node that is back no longer explains why the agent is missing.
+            let status = node.flatMap { routes.remote.node($0)?.status } ?? .unreachable
+            endpoints[name, default: EndpointState()].lostNode = status == .unreachable ? node : nil
             endpoints[name, default: EndpointState()].offlineSince =
                 SystemClock.unixNanoseconds - min(at.clampedNanoseconds, SystemClock.unixNanoseconds)
         }

@@ -1,6 +1,7 @@
 // Why this worker can't connect to nodes that gossip calls active. It goes to the log and to `/status/problems`.
 
 import PikoBase
+import PikoDocuments
 import PikoReactor
 import PikoTelemetry
 
@@ -20,6 +21,7 @@ struct NodeFault {
         let failure = isTLS ? "TLS failed: \(reason)" : reason
         let hint = isTLS ? "check both nodes' certificates and proxy.tls.client" : "check the network and \(port.name).advertise_addr"
         text = "can't connect to its \(port.name) port (\(failure)); \(hint)"
+        if !isTLS { text += "; \(PathAdvice.redundancy)" }
         guard loggedAt.map({ now - $0 >= Self.logEvery }) ?? true else { return }
         loggedAt = now
         log.warn(.cluster, "cannot connect to another node") {
@@ -33,7 +35,7 @@ struct NodeFault {
     /// The node has answered a request.
     mutating func clear() { last = nil }
 
-    private func isCurrent(_ now: Instant) -> Bool { last.map { now - $0 < Self.memory } ?? false }
+    func isCurrent(_ now: Instant) -> Bool { last.map { now - $0 < Self.memory } ?? false }
 
     /// `reporter`: this node's name.
     func problem(_ node: String, reporter: String, at now: Instant) -> Problem? {

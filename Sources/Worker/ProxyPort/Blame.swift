@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoControl
+import PikoReactor
 
 /// What decides whether Piko is to blame for a request's failure.
 struct Blame {
@@ -40,7 +41,10 @@ extension Blame {
         isOutOfDescriptors = port.telemetry.descriptors.ranOut(within: .seconds(1))
         switch way {
         case .sibling(let sibling): isHopGone = port.siblings.hasEnded(sibling)
-        case .node(let id): isHopGone = port.nodes.node(id)?.status == .unreachable
+        case .node(let id):
+            guard let node = port.nodes.node(id) else { break }
+            // A node stays active while a third node reaches it.
+            isHopGone = node.status == .unreachable || node.proxyFault.isCurrent(port.nodes.links.loop.now)
         case .none, .session, .data: break
         }
     }

@@ -70,6 +70,16 @@ final class ConditionBook {
         newEvents.append(EventLines.line(state.event(key), share: state.share))
     }
 
+    /// Gives an open condition another cause, and makes an event of that. The condition keeps its start.
+    func correct(_ key: Condition.Key, cause: String, text: String, at now: UnixTime) {
+        guard var state = self[key], state.isOpen else { return }
+        state.cause = cause
+        state.text = text
+        write(key, state, at: now)
+        let news = Condition(share: state.share, cause: cause, text: text, since: now)
+        newEvents.append(EventLines.line(news.event(key), share: state.share))
+    }
+
     func close(_ key: Condition.Key, since end: UnixTime, at now: UnixTime, note: String? = nil) {
         guard var state = self[key], state.isOpen else { return }
         let length = "after " + Diagnosis.span(UInt64(clamping: end.seconds - state.since.seconds))

@@ -23,6 +23,16 @@ final class EventExchange {
         case sample = 0x73
         /// The receiver has missed news, and should pull the sender's book.
         case gap = 0x21
+        /// Another line and its sender, which can't reach the recorder itself.
+        case forwarded = 0x66
+
+        /// Whether it is for the recorder. No pull makes up for its loss.
+        var isReport: Bool {
+            switch self {
+            case .partlyDown, .agentEnd, .problem, .deviceRemoved, .sample, .forwarded: true
+            case .condition, .event, .gap: false
+            }
+        }
     }
 
     private struct Peer {
@@ -64,6 +74,7 @@ final class EventExchange {
         parts.calls.serve(Self.newsCall) { [unowned self] request, node, reply in
             take(request, from: node)
             reply([])
+            send(to: recorder)
         }
         parts.calls.serve(Self.bookCall) { [unowned self] request, _, reply in reply(page(JSONValue(document: request) ?? .null)) }
     }
@@ -90,8 +101,10 @@ final class EventExchange {
         let first = min(current.min() ?? parts.records.nodeID, parts.records.nodeID)
         let hasChanged = exchange(&recorder, with: first) != first || anew
         let joined = current.subtracting(peers.keys)
+        let lost = peers.filter { !current.contains($0.key) }
         peers = peers.filter { current.contains($0.key) }
         for node in joined { peers[node] = Peer() }
+        defer { for (node, peer) in lost { reroute(peer.backlog, avoiding: node) } }
         guard hasChanged || !joined.isEmpty else { return }
         chosenAt = parts.loop.now
         hasSettled = false
@@ -153,7 +166,35 @@ final class EventExchange {
         peers[node]?.isSending = true
         parts.calls.callPatiently(node, Self.newsCall, lines.reduce(into: []) { $0 += $1 }) { [unowned self] result in
             peers[node]?.isSending = false
-            if case .failure = result { peers[node]?.hasGap = true } else { send(to: node) }
+            guard case .failure = result else { return send(to: node) }
+            peers[node]?.hasGap = true
+            // The waiting reports would only fail in their turn.
+            let waiting = peers[node]?.backlog ?? []
+            let hasDetour = peers.count > 1
+            if hasDetour { peers[node]?.backlog.removeAll(where: Self.isReport) }
+            reroute(hasDetour ? lines + waiting : lines, avoiding: node)
+        }
+    }
+
+    private static func wrap(_ report: [UInt8], from node: String) -> [UInt8] {
+        line(.forwarded, JSONValue(fields: ["from": .string(node), "line": .string(String(decoding: report, as: UTF8.self))]))
+    }
+
+    private static func isReport(_ line: [UInt8]) -> Bool { line.first.flatMap(News.init)?.isReport == true }
+
+    /// Sends the reports among these lines to the next recorder, or to the same one through a third node.
+    private func reroute(_ lines: ArraySlice<[UInt8]>, avoiding node: String) {
+        let reports = lines.filter(Self.isReport)
+        if reports.isEmpty { return }
+        if node != recorder {
+            for line in reports { tellRecorder(line) }
+            send(to: recorder)
+        } else if let third = peers.keys.filter({ $0 != node }).randomElement() {
+            // A report takes one detour at most.
+            for line in reports where line.first != News.forwarded.rawValue {
+                queue(Self.wrap(line, from: parts.records.nodeID), for: third)
+            }
+            send(to: third)
         }
     }
 
@@ -162,8 +203,22 @@ final class EventExchange {
     private func take(_ bytes: [UInt8], from node: String) {
         for line in CheckedLine.ranges(in: bytes) where !line.isEmpty && line.upperBound < bytes.count {
             guard let kind = News(rawValue: bytes[line.lowerBound]) else { continue }
-            if kind == .gap { peers[node]?.needsPull = true } else { received(kind, bytes[(line.lowerBound + 1)...line.upperBound], node) }
+            let body = bytes[(line.lowerBound + 1)...line.upperBound]
+            switch kind {
+            case .gap: peers[node]?.needsPull = true
+            case .forwarded: takeForwarded(JSONValue(document: Array(body)) ?? .null)
+            case .sample where !isChosen: tellRecorder(Self.wrap([kind.rawValue] + Array(body), from: node))
+            default: received(kind, body, node)
+            }
         }
+    }
+
+    /// A node's recorder has a lower ID than the node, so no report circles.
+    private func takeForwarded(_ json: JSONValue) {
+        let line = Array(json.text("line").utf8)
+        guard Self.isReport(line), line.first != News.forwarded.rawValue else { return }
+        if isChosen { return take(line, from: json.text("from")) }
+        tellRecorder(Self.line(.forwarded, json))
     }
 
     /// The first byte of an answer is the number of pages. An empty answer means "ask again".

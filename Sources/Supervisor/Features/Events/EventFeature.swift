@@ -34,9 +34,10 @@ final class EventFeature: NodeFeature, OperationSource {
     private let outbox: Outbox
     private let sender: WebhookSender
     private var sight = VantageWatch()
+    private var flaps = FlapWatch()
     private var watched = WatchedTime()
     /// They wait until this node has all books, because a change to an outdated one would win over the current one.
-    private var samples: [(endpoint: String, sample: TrafficSample)] = []
+    private var samples: [(endpoint: String, sample: TrafficSample, node: String)] = []
     /// An upgrade waits until then for the last news to leave.
     private var lastNewsDeadline: Instant?
     private var isRunning = false
@@ -150,7 +151,10 @@ final class EventFeature: NodeFeature, OperationSource {
 
     func recordsStateChanged() {
         guard isRunning else { return }
+        let wasChosen = peers.isChosen
         peers.choose()
+        if wasChosen, !peers.isChosen { handOverSamples() }
+        flaps.note(unreachable: Set(parts.records.roster.ids(.unreachable)), at: .now)
         reviewVantage()
         needsScan = true
         stepSoon()
@@ -203,7 +207,10 @@ final class EventFeature: NodeFeature, OperationSource {
         return source.operations
     }
 
-    var problems: [Problem] { store.problems + sender.problems + tokens.problems(at: .now, user: facts.user(of:)) }
+    var problems: [Problem] {
+        let ofPaths = flaps.problems(reporter: registry.nodeID, at: .now)
+        return store.problems + sender.problems + ofPaths + tokens.problems(at: .now, user: facts.user(of:))
+    }
 
     func render(into metrics: inout MetricsWriter) {
         store.render(into: &metrics)
@@ -266,7 +273,7 @@ final class EventFeature: NodeFeature, OperationSource {
             if sample.requests == 0, let cause = sample.cause {
                 services.noteDown(json.text("endpoint"), cause: cause, from: node, at: now)
             } else if samples.count < Self.samplesMax {
-                samples.append((json.text("endpoint"), sample))
+                samples.append((json.text("endpoint"), sample, node))
             }
             countSamples()
         case .deviceRemoved where peers.isChosen:
@@ -279,10 +286,24 @@ final class EventFeature: NodeFeature, OperationSource {
 
     private func countSamples() {
         guard peers.isRecorder || peers.hasAllBooks else { return }
-        for (endpoint, sample) in exchange(&samples, with: []) {
+        for (endpoint, sample, node) in exchange(&samples, with: []) {
             let isOfOutage = outages.count(failures: sample.failures, of: endpoint, at: .now)
-            if !isOfOutage || sample.cause == nil { services.add(sample, of: endpoint) }
+            // A node may be back before its loss becomes an outage.
+            if !isOfOutage || sample.cause == nil || sample.cause == .nodeUnreachable { services.add(sample, of: endpoint, from: node) }
         }
+    }
+
+    private func handOverSamples() {
+        for (endpoint, sample, node) in exchange(&samples, with: []) { services.add(sample, of: endpoint, from: node) }
+        for (endpoint, sample) in services.handOver(at: .now) {
+            peers.tellRecorder(EventExchange.line(.sample, sample.json(endpoint: endpoint.text)))
+        }
+    }
+
+    private func reviewLostNodes(at now: UnixTime) {
+        let roster = parts.records.roster
+        let isComplete = !roster.live.isEmpty && roster.ids(.unreachable).isEmpty
+        outages.reviewLostNodes(live: roster.live.map(\.id) + [registry.nodeID], isComplete: isComplete, at: now)
     }
 
     private func tick() {
@@ -301,6 +322,7 @@ final class EventFeature: NodeFeature, OperationSource {
         outages.review(at: now, isRecorder: wasRecorder && peers.isRecorder)
         if wasRecorder, peers.isRecorder {
             removals.review(at: now)
+            reviewLostNodes(at: now)
             services.review(at: now)
             history.review(at: now, absentNodes: absentNodes)
             // Nodes without a cluster key each record for themselves. Only the first of them speaks for all.

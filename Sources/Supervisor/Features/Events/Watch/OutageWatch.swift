@@ -65,6 +65,8 @@ final class OutageWatch {
     private(set) var vantage = Vantage.whole
     /// When this node noticed that an offline endpoint's suspension is over.
     private var resumed: [Condition.Key: UnixTime] = [:]
+    /// When this node noticed that an offline endpoint's lost node is back.
+    private var returned: [Condition.Key: UnixTime] = [:]
 
     /// An agent that moves to another worker or node is back sooner.
     static let grace = Duration.milliseconds(2_500)
@@ -73,6 +75,8 @@ final class OutageWatch {
     static let startPatience = Duration.seconds(20)
     /// A node without a network loses the others one by one, within this time.
     private static let nodeGrace = Duration.seconds(10)
+    /// When a lost node is back, its agents get this long to reconnect.
+    private static let returnTime = Duration.seconds(30)
     private static let countTime = Duration.milliseconds(1_500)
     private static let memory = Duration.seconds(120)
     /// Longer than a suspended agent waits.
@@ -189,11 +193,13 @@ final class OutageWatch {
         state.cause = end.cause.rawValue
         state.text = end.text
         if case .alone(let node) = vantage, end.cause == .nodeLost || end.cause == .unknown {
-            state.text = "unreachable from node \(node), which has lost all other nodes"
+            state.text = Self.text(seenOnlyBy: node)
         }
         state.failedRequests = change.failedRequests
         book.begin(key, state, at: now)
     }
+
+    private static func text(seenOnlyBy node: String) -> String { "unreachable from node \(node), which has lost all other nodes" }
 
     private func isSteady(_ key: Condition.Key, at time: UnixTime) -> Bool {
         guard let state = book[key] else { return true }
@@ -221,6 +227,25 @@ final class OutageWatch {
                 outage.text = "no agent has returned after the suspension"
             }
             if facts.isWatchedByWebhook(key.subject) { book.raise(key, at: now) }
+        }
+    }
+
+    /// An outage that goes on after its node's return has another cause. The recorder calls this every few seconds.
+    /// `live` includes this node. `isComplete`: it has peers, and misses none.
+    func reviewLostNodes(live: [String], isComplete: Bool, at now: UnixTime) {
+        // The stored format has the node only in the text.
+        var outdatedTexts = Set(live.map { AgentEnd(cause: .nodeLost, place: $0, time: now).text })
+        if isComplete { outdatedTexts.formUnion(live.map { Self.text(seenOnlyBy: $0) }) }
+        let earlier = exchange(&returned, with: [:])
+        for (key, outage) in book.all(.outage) where outage.isOpen && outage.cause == OutageCause.nodeLost.rawValue {
+            guard outdatedTexts.contains(outage.text), facts.presence(of: key.subject) == .absent else { continue }
+            returned[key] = earlier[key] ?? now
+        }
+        let due = returned.filter { now - $0.value >= Self.returnTime || ends[$0.key.subject]?.cause == .stopped }
+        for key in due.keys.prefix(5 * Self.batchMax) {
+            var end = AgentEnd(cause: .unknown, time: now)
+            if let last = ends.removeValue(forKey: ExactName(key.subject)), last.cause != .nodeLost { end = last }
+            book.correct(key, cause: end.cause.rawValue, text: "still offline: \(end.text)", at: now)
         }
     }
 

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoDocuments
 import PikoHelperJobs
+import PikoTelemetry
 
 /// Only the recorder feeds it.
 final class ServiceWatch {
@@ -13,6 +14,7 @@ final class ServiceWatch {
 
         /// A guard's 503 has no cause, and is no failure of the endpoint.
         var failures: UInt64 { sample.cause == nil ? 0 : sample.failures }
+        var isOfPath: Bool { sample.cause == .nodeUnreachable }
         var isBad: Bool { isReportedDown || FailureLevel(shareOf: failures, in: sample.requests) == .severe }
     }
 
@@ -43,6 +45,8 @@ final class ServiceWatch {
     private static let reportTime = Duration.seconds(29)
     /// A service that only restarts is reported in fewer rounds.
     private static let reportedRoundsMin = 3
+    /// A failover fails its requests all at once. A bad path goes on failing them.
+    private static let pathRoundsMin = 2
     private static let requestsMin: UInt64 = 3
     private static let tracksMax = 3_000
 
@@ -51,10 +55,35 @@ final class ServiceWatch {
         self.facts = facts
     }
 
-    func add(_ sample: TrafficSample, of endpoint: String) {
-        // These belong to an outage or to a node's problem, or the agent was only moving.
-        if sample.cause == .noAgent || sample.cause == .nodeUnreachable { return }
+    /// `node` had the visitors.
+    func add(_ sample: TrafficSample, of endpoint: String, from node: String) {
+        // These belong to an outage, or the agent was only moving.
+        if sample.cause == .noAgent { return }
+        var sample = sample
+        if sample.cause == .nodeUnreachable {
+            if book.isOpen(.outage, endpoint) { return }
+            if sample.paths.isEmpty { sample.paths = FailedPaths(sources: [node], targets: holders(of: endpoint).subtracting([node])) }
+            if sample.paths.targets.isEmpty { return }
+        }
         if arrived.count < Self.tracksMax { arrived[endpoint, default: TrafficSample()].add(sample) } else { dropped += 1 }
+    }
+
+    private func holders(of endpoint: String) -> Set<String> {
+        if case .stranded(let node) = facts.presence(of: endpoint) { return [node] }
+        return Set(facts.nodes(of: endpoint))
+    }
+
+    /// Returns the failures between nodes that have no event yet, for the next recorder. A flapping path may change the recorder every
+    /// few seconds, and none would see enough of them.
+    func handOver(at now: UnixTime) -> [ExactName: TrafficSample] {
+        var samples = exchange(&arrived, with: [:])
+        for (name, track) in tracks where track.rounds.contains(where: \.isOfPath) {
+            if book.isOpen(.failing, name.text) || book.isOpen(.outage, name.text) { continue }
+            let rounds = unexplainedRounds(of: name.text, track).filter { now - $0.time < Self.window }
+            samples[name, default: TrafficSample()].add(Self.sum(rounds))
+            tracks[name]?.rounds = []
+        }
+        return samples.filter { $0.value.cause == .nodeUnreachable }
     }
 
     /// All agents of the endpoint at that node say that their service is down.
@@ -122,12 +151,20 @@ final class ServiceWatch {
         } else if now - track.lastUse >= Self.idleTime {
             book.close(key, since: track.lastUse, at: now, note: "no request has come since")
         } else if let last = track.rounds.last, last.isBad, last.time - state.since >= OutageWatch.alertAfter {
-            // Any visitor may find a page that answers with 500, so that alone sends no message.
-            let minute = Self.sum(track.rounds)
-            let mostlyFails = minute.failures >= minute.requests / 2 && last.sample.cause != .serviceError
-            if last.isReportedDown || mostlyFails, facts.isWatchedByWebhook(endpoint) { book.raise(key, at: now) }
+            if deservesAlert(track, last: last), facts.isWatchedByWebhook(endpoint) { book.raise(key, at: now) }
         }
     }
+
+    private func deservesAlert(_ track: Track, last: Round) -> Bool {
+        if last.isReportedDown { return true }
+        // A node's problem sends one alert for all of its endpoints.
+        if last.isOfPath { return !last.sample.paths.targets.contains(where: hasProblem) }
+        // Any visitor may find a page that answers with 500, so that alone sends no message.
+        let minute = Self.sum(track.rounds)
+        return minute.failures >= minute.requests / 2 && last.sample.cause != .serviceError
+    }
+
+    private func hasProblem(node: String) -> Bool { book[Condition.Key(.problem, node, Problem.Kind.nodeLost.rawValue)]?.isOpen == true }
 
     /// Whether the agents' reports explain the latest trouble. Otherwise only requests can show its end.
     private static func restsOnReports(_ state: Condition, _ track: Track) -> Bool {
@@ -136,9 +173,19 @@ final class ServiceWatch {
         return track.lastBad - lastReport < calmTime
     }
 
+    /// Leaves out the rounds that an earlier event covers, and failures on the way to a node that the agent has left since.
+    private func unexplainedRounds(of endpoint: String, _ track: Track) -> [Round] {
+        let ends = [Condition.Topic.failing, .outage].compactMap { book[Condition.Key($0, endpoint)]?.since }
+        let lastEnd = ends.max() ?? UnixTime.zero
+        return track.rounds.filter { round in
+            guard round.time > lastEnd else { return false }
+            return !round.isOfPath || round.sample.paths.targets.isSubset(of: holders(of: endpoint))
+        }
+    }
+
     private func noticeFailures(_ key: Condition.Key, _ track: Track, at now: UnixTime) {
-        let lastEnd = max(book[key]?.since ?? UnixTime.zero, book[Condition.Key(.outage, key.subject)]?.since ?? UnixTime.zero)
-        let minute = track.rounds.filter { $0.time > lastEnd }
+        var minute = unexplainedRounds(of: key.subject, track)
+        if minute.count(where: \.isOfPath) < Self.pathRoundsMin { minute.removeAll(where: \.isOfPath) }
         let bad = minute.filter(\.isBad)
         let total = Self.sum(bad)
         guard let first = bad.first, let cause = total.cause, facts.presence(of: key.subject) == .present else { return }
@@ -147,7 +194,8 @@ final class ServiceWatch {
             isReportedDown: minute.count(where: \.isReportedDown) >= Self.reportedRoundsMin)
         guard level == .severe else { return }
         let count = total.failures > 0 ? "; " + ConditionBook.phrase(failed: total.failures) : ""
-        var state = Condition(share: facts.share(of: key.subject), cause: "\(cause.name)", text: "\(cause.text)\(count)", since: first.time)
+        let reason = cause == .nodeUnreachable ? total.paths.text : "\(cause.text)"
+        var state = Condition(share: facts.share(of: key.subject), cause: "\(cause.name)", text: reason + count, since: first.time)
         state.failedRequests = total.failures
         book.begin(key, state, at: now)
     }
@@ -156,7 +204,7 @@ final class ServiceWatch {
         let key = Condition.Key(.slow, endpoint)
         let isOpen = book.isOpen(.slow, endpoint)
         let lastEnd = isOpen ? UnixTime.zero : book[key]?.since ?? UnixTime.zero
-        let rounds = track.rounds.filter { !$0.isBad && $0.time > lastEnd }
+        let rounds = track.rounds.filter { !$0.isBad && !$0.isOfPath && $0.time > lastEnd }
         let minute = Self.sum(rounds)
         let mean = Double(minute.milliseconds) / Double(max(minute.requests, 1))
         let bound = max(1_000, 4 * (track.usual ?? 0))

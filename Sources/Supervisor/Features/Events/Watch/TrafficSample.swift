@@ -13,9 +13,12 @@ struct TrafficSample: Equatable {
     var milliseconds: UInt64 = 0
     /// Why the last request failed. Without requests: all agents at the node say that their service is down.
     var cause: FailureCause?
+    /// Set by the recorder, if requests failed between nodes.
+    var paths = FailedPaths()
 
     mutating func add(_ other: TrafficSample) {
         if other.failures > 0 || cause == nil { cause = other.cause ?? cause }
+        paths.add(other.paths)
         requests &+= other.requests
         failures &+= other.failures
         milliseconds &+= other.milliseconds
@@ -24,7 +27,7 @@ struct TrafficSample: Equatable {
     func json(endpoint: String) -> JSONValue {
         JSONValue(fields: [
             "endpoint": .string(endpoint), "requests": .count(requests), "failures": .count(failures), "ms": .count(milliseconds),
-            "cause": .count(cause?.rawValue),
+            "cause": .count(cause?.rawValue), "paths": paths.isEmpty ? JSONValue?.none : paths.json,
         ])
     }
 }
@@ -34,6 +37,7 @@ extension TrafficSample {
         requests = UInt64(json.number("requests"))
         failures = UInt64(json.number("failures"))
         milliseconds = UInt64(json.number("ms"))
+        paths = FailedPaths(json: json["paths"] ?? .null)
         cause = json["cause"]?.integer.flatMap { FailureCause(rawValue: UInt8(clamping: $0)) }
     }
 }
