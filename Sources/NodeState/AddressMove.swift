@@ -4,7 +4,7 @@ package import PikoConfig
 package import PikoReactor
 
 /// A change of a node's own address at its start.
-package struct AddressMove {
+package struct AddressMove: Sendable {
     /// What the kernel says.
     package struct Network {
         let addresses: [SocketAddress]

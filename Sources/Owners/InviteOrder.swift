@@ -5,7 +5,7 @@ public import PikoBase
 public import PikoConfig
 import PikoCrypto
 public import PikoDocuments
-import PikoReactor
+public import PikoReactor
 public import PikoServerSettings
 import PikoText
 
@@ -32,8 +32,10 @@ public struct InviteOrder {
         if life > .zero { expiry = min(now + max(1, UInt64(clamping: life.components.seconds)), Self.expiryMax) }
     }
 
+    public typealias FileReader = (_ path: String, _ bytesMax: Int) throws(SystemError) -> [UInt8]
+
     /// Without `old`, the invite only proves its user. It still names the endpoints, because `piko login` reads them.
-    public func signed(_ terms: InviteTerms, old: OldTerms?) throws(Refusal) -> InviteToken {
+    public func signed(_ terms: InviteTerms, old: OldTerms?, read: FileReader = FileContents.readFile) throws(Refusal) -> InviteToken {
         guard !terms.agents.keyFile.isEmpty else {
             throw Refusal(.conflict, "invites need upstream.auth.hmac_secret_key_file; use piko token create instead")
         }
@@ -46,16 +48,16 @@ public struct InviteOrder {
             client.limits = UserAccess.clientLimits
         }
         return InviteToken(
-            agent: try sign(agent, terms.agents, old == nil ? .agent : nil),
-            client: try sign(client, terms.clients, old == nil ? .client : nil))
+            agent: try sign(agent, terms.agents, old == nil ? .agent : nil, read),
+            client: try sign(client, terms.clients, old == nil ? .client : nil, read))
     }
 
-    private func sign(_ claims: NewToken, _ signing: InviteTerms.Signing, _ key: InviteKey?) throws(Refusal) -> String {
+    private func sign(_ claims: NewToken, _ signing: InviteTerms.Signing, _ key: InviteKey?, _ read: FileReader) throws(Refusal) -> String {
         guard !signing.keyFile.isEmpty else { return "" }
         var token = claims
         (token.issuer, token.audience, token.keyIdentifier) = (signing.issuer, signing.audience, key == nil ? "" : InviteKey.identifier)
         do {
-            let secret = Array(try SecretFile.read(signing.keyFile, "the server's key", FileContents.readFile).utf8)
+            let secret = Array(try SecretFile.read(signing.keyFile, "the server's key", read).utf8)
             return token.signed(with: try SigningKey(secret: key?.secret(from: secret) ?? secret))
         } catch {
             throw Refusal(.conflict, (error as? ConfigError)?.message ?? "\(signing.keyFile): is not a usable key")

@@ -25,7 +25,7 @@ public struct OwnerFiles {
         let file = read(RecordFile.name, bytesMax: RecordFile.bytesMax).flatMap { try? RecordFile(reading: $0, kinds: StoredOwners.kinds) }
         let leases = read(LeaseFile.name, bytesMax: 64 << 20).flatMap(LeaseFile.parse)?.leases ?? []
         let now = SystemClock.unixNanoseconds / 1_000_000_000
-        return StoredOwners(file?.map ?? RecordMap(), leases: leases.filter { !$0.isReleased && $0.heldUntil > now })
+        return StoredOwners(file?.map ?? RecordMap(), leases: leases, now: now)
     }
 
     public var book: OwnerBook { owners.book }

@@ -22,6 +22,11 @@ public struct StoredOwners {
     /// The tenants that have a file at any node of a cluster.
     private let inFiles: Set<String>
 
+    /// `now` is in seconds since 1970.
+    package init(_ map: RecordMap, leases all: [Lease], now: UInt64) {
+        self.init(map, leases: all.filter { !$0.isReleased && $0.heldUntil > now })
+    }
+
     init(_ map: RecordMap, leases: [Lease]) {
         (book, self.leases) = (OwnerBook(map), leases)
         let pages = leases.isEmpty ? [] : Set(map.records(of: Self.filesKind).compactMap(\.value))

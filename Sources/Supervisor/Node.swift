@@ -37,8 +37,8 @@ final class Node {
     private(set) lazy var readiness = Readiness(parts, processes: processes, cluster: currentCluster)
     private(set) lazy var dials = NodeDialer(loop, lifecycle: lifecycle, registry: registry, cluster: currentCluster)
     private lazy var adminRelay = AdminRelay(parts, dispatcher: pool.dispatcher)
-    private lazy var tls = NodeTLS(loop, log: log, lifecycle: lifecycle, processes: processes)
-    private lazy var keys = TokenKeyWatcher(log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
+    private lazy var tls = NodeTLS(parts.disk, log: log, lifecycle: lifecycle, processes: processes)
+    private lazy var keys = TokenKeyWatcher(parts.disk, log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
     private lazy var revocations = RevocationWatcher(parts, lifecycle: lifecycle, processes: processes)
     private lazy var domain = DomainWatch(parts)
     private lazy var usage = UsageFile(memory.usage, in: parts.state, isInherited: memory.usage.hadFile)
@@ -137,7 +137,7 @@ final class Node {
             records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, absent: absent, owners: owners,
             usage: usage, reporter: reporter, tokens: tokens, keyChange: keyChange)
         let sources: [any OperationSource] = [
-            UserOperations(store: owners, tokenEnd: events.tokenEnd, heldTokens: tokens.warnings),
+            UserOperations(store: owners, tokenEnd: events.tokenEnd, heldTokens: tokens.warnings, readFiles: ownerFiles.refresh(then:)),
             RuleOperations(
                 records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners,
                 reporter: reporter),
@@ -151,7 +151,7 @@ final class Node {
             RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents, tokens: tokens),
             NodeOperations(
                 lifecycle: lifecycle, readiness: readiness, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
-                selfChecker: SelfChecker(parts)),
+                selfChecker: SelfChecker(parts), membership: membership),
             status, usage,
             MemberOperations(membership: membership, records: parts.records),
         ]
@@ -217,9 +217,11 @@ final class Node {
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
         pool.configureLimits(setup.config)
-        configurator.changed = { [unowned self] in for feature in features { feature.configurationChanged() } }
+        configurator.changed = { [unowned self] in configurationChanged() }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
         leases.hasEndedTenant = { [unowned self] in TenantLeases(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
+        leases.tenantNames = { [unowned self] in tenants.recordedNames }
+        tenants.leases = { [unowned self] in Array(leases.store.book.records.values) }
         tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, succeeded: $1) }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
@@ -231,6 +233,12 @@ final class Node {
             domain.refresh(setup.config)
             keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         }
+    }
+
+    /// A reload may wait for files, because it can name new ones. A change of tenants may not.
+    private func configurationChanged() {
+        let tell = { [features] in for feature in features { feature.configurationChanged() } }
+        if tenants.isUpdating { tell() } else { parts.disk.waiting(tell) }
     }
 
     var loop: Loop { parts.loop }
@@ -273,10 +281,12 @@ final class Node {
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         lifecycle.clock.schedule(at: machine.nextDeadline)
+        parts.disk.mayWait = false
     }
 
     /// Nothing happens by itself any more: another program takes over.
     private func stopClocks() {
+        parts.disk.mayWait = true
         tls.stop()
         pool.stopWatching()
         lifecycle.clock.cancel()
@@ -349,6 +359,7 @@ final class Node {
     private func tell(_ worker: UInt32, _ message: ControlMessage) { processes[worker]?.link.send(message) }
 
     private func ended() {
+        parts.disk.mayWait = true
         usage.update()
         for feature in features.reversed() { feature.stop() }
         parts.state.stop()

@@ -45,6 +45,7 @@ final class NodeParts {
         records = RecordStore(in: state, calls: calls)
     }
 
+    var disk: Disk { state.disk }
     var audit: AuditLog { AuditLog(log) { [unowned self] in audited($0, $1) } }
 
     /// Where the programs stand now that it was started from.

@@ -73,7 +73,7 @@ import Testing
         #expect(try ServerConfig(flattened: ServerConfig.understood(pairs)).upstream.tenants == [small])
     }
 
-    @Test func aFolderIsReadInSteps() throws {
+    @Test func aFolderChangesOnlyOnce() throws {
         let path = "/tmp/piko-test-tenants-\(getpid())"
         let files = ["a", "b", "c"].map { "\(path)/\($0).yaml" }
         try FileContents.makePrivateDirectory(path)
@@ -85,12 +85,8 @@ import Testing
             try FileContents.replace(file, with: Array("auth: {hmac_secret_key: k}\npublic: true\n".utf8), isDurable: false)
         }
         var folder = TenantFolder()
-        var states: [[Bool]] = []
-        for _ in 0..<4 {
-            let hasChanged = folder.refresh(path, environment: nil, ServerConfig(), until: Instant(nanoseconds: 0))
-            states.append([hasChanged, folder.isInterrupted])
-        }
-        #expect(states == [[true, true], [true, true], [true, false], [false, true]])
+        let changes = (0..<2).map { _ in folder.refresh(path, environment: nil, ServerConfig()) }
+        #expect(changes == [true, false])
         let ids = folder.adding(to: ServerConfig()).upstream.tenants.map(\.id)
         #expect(ids == ["a", "b", "c"])
     }

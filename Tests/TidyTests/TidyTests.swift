@@ -84,7 +84,7 @@ enum Tree {
         "Memory": ["Synchronization"], "ServerSettings": ["Synchronization"],
         "Reactor": ["Glibc", "Synchronization"],
         "Tunnels": ["Glibc"], "Helpers": ["Glibc"], "Piko": ["Glibc", "Synchronization"], "Kubernetes": ["Glibc"],
-        "Supervisor": ["Glibc"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
+        "Supervisor": ["Glibc", "Synchronization"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
     ]
 
     /// Modules in which unsafe constructs may be marked and used.

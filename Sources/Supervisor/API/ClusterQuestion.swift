@@ -10,8 +10,16 @@ struct ClusterQuestion {
     private let cluster: () -> Cluster?
 
     init(_ name: String, _ parts: NodeParts, cluster: @escaping () -> Cluster?, answer: @escaping (JSONValue) -> [UInt8]) {
+        self.init(name, parts, cluster: cluster, later: { question, reply in reply(answer(question)) })
+    }
+
+    /// For an answer that takes time.
+    init(
+        _ name: String, _ parts: NodeParts, cluster: @escaping () -> Cluster?,
+        later answer: @escaping (JSONValue, _ reply: @escaping ([UInt8]) -> Void) -> Void
+    ) {
         (self.name, self.parts, self.cluster) = (name, parts, cluster)
-        parts.calls.serve(name) { request, _, reply in reply(answer(JSONValue(document: request) ?? .null)) }
+        parts.calls.serve(name) { request, _, reply in answer(JSONValue(document: request) ?? .null, reply) }
     }
 
     var liveNodes: [String] { ([parts.records.nodeID] + (cluster()?.activeNodes ?? [])).sorted() }

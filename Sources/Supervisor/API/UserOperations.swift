@@ -29,6 +29,8 @@ struct UserOperations: OperationSource {
     var tokenEnd: (UserStatus) -> DateTime? = { _ in nil }
     /// Warnings about the tenants' tokens whose holder has this name.
     var heldTokens: (String) -> [String]? = { _ in nil }
+    /// Reads the keys and invites that have just been written to files, and then calls its argument.
+    var readFiles: (@escaping () -> Void) -> Void = { $0() }
 
     private static let inviting = "user.invite"
     private static let revoking = "user.revoke"
@@ -39,7 +41,7 @@ struct UserOperations: OperationSource {
             Operation("getUser", .get("users/{name}"), "Show a user.", run: show),
             Operation(
                 "putUser", .put("users/{name}"), audit: "user.put", parameters: [.ifMatch, .ifNoneMatch],
-                "Invite a user, or replace its settings. Missing fields get their defaults.", run: put),
+                "Invite a user, or replace its settings. Missing fields get their defaults.", run: afterFiles(put)),
             Operation(
                 "changeUser", .patch("users/{name}"), audit: "user.change", parameters: [.ifMatch],
                 "Change some settings of a user. It needs no new token.", run: change),
@@ -48,10 +50,11 @@ struct UserOperations: OperationSource {
                 "Revoke a user for good. This closes its connections, and frees its hosts and ports.", run: revoke),
             Operation(
                 "createInvite", .post("users/{name}/invites"), audit: Self.inviting, parameters: [.ifMatch],
-                "Make a new invite, and add the user if needed. Lists are added to the user's, and earlier invites stay.", run: invite),
+                "Make a new invite, and add the user if needed. Lists are added to the user's, and earlier invites stay.",
+                run: afterFiles(invite)),
             Operation(
                 "resetUser", .post("users/{name}/reset"), audit: "user.reset", parameters: [.ifMatch],
-                "End all of a user's invites, and make a new one. Grants, claims and guards stay.", run: reset),
+                "End all of a user's invites, and make a new one. Grants, claims and guards stay.", run: afterFiles(reset)),
             Operation(command: "invite", audit: Self.inviting, run: serveLocalCommand),
         ]
     }
@@ -90,6 +93,19 @@ struct UserOperations: OperationSource {
     }
 
     // MARK: Changing
+
+    /// For the changes that sign an invite. Those that only end access don't wait.
+    private func afterFiles<Input, Answer>(_ run: @escaping (Call<Input, Answer>) throws -> Void) -> (Call<Input, Answer>) -> Void {
+        { call in
+            readFiles {
+                do {
+                    try run(call)
+                } catch {
+                    call.refuse(error as? Refusal ?? Refusal(.failed, "\(error)"))
+                }
+            }
+        }
+    }
 
     private func put(_ call: Call<UserSettings, UserDocument>) throws {
         var change = User.defaults.applying(call.input.change)

@@ -10,6 +10,7 @@ final class UnsavedAddress: NodeFeature {
     private let parts: NodeParts
     private let since = StateFolder.now
     private var failure: String?
+    private lazy var queue = DiskQueue(parts.disk)
     private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in save() }
 
     init(_ parts: NodeParts) { self.parts = parts }
@@ -19,14 +20,14 @@ final class UnsavedAddress: NodeFeature {
 
     private func save() {
         guard let move = parts.unsavedMove else { return }
-        do throws(ConfigError) {
-            let stored = try StoredSettings(parts.invocation, environment: ProgramEnvironment.variables)
-            if move.isMissing(from: stored.node) { try OwnAddress.save(move, in: stored.folder) }
-            parts.unsavedMove = nil
-            failure = nil
-        } catch {
-            failure = "this node's new address is not saved: \(error.message)"
-            timer.schedule(after: .seconds(2))
+        parts.state.runAsOwner(on: queue, at: parts.state.path()) { [invocation = parts.invocation] in
+            Result { () throws(ConfigError) in
+                let stored = try StoredSettings(invocation, environment: ProgramEnvironment.variables)
+                if move.isMissing(from: stored.node) { try OwnAddress.save(move, in: stored.folder) }
+            }
+        } then: { [self] result in
+            failure = result.failure.map { "this node's new address is not saved: \($0.message)" }
+            if failure == nil { parts.unsavedMove = nil } else { timer.schedule(after: .seconds(2)) }
         }
     }
 

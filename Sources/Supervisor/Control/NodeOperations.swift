@@ -12,6 +12,7 @@ struct NodeOperations: OperationSource {
     let upgrader: Upgrader
     let disconnects: DisconnectService
     let selfChecker: SelfChecker
+    let membership: Membership
 
     var operations: [Operation] {
         [
@@ -40,6 +41,7 @@ struct NodeOperations: OperationSource {
     private func drain(_ call: Call<DrainRequest, JSONValue>) throws {
         guard lifecycle.machine.isServing else { throw Refusal(.conflict, "the node is \(lifecycle.machine.stateName)") }
         readiness.setOutOfUse(call.input.isOff != true)
-        call.reply(JSONValue(fields: ["ready": .bool(readiness.isReady)]), audit: AuditEntry(values: call.input.json))
+        let answer = JSONValue(fields: ["ready": .bool(readiness.isReady)])
+        membership.whenSaved { call.reply(answer, audit: AuditEntry(values: call.input.json)) }
     }
 }

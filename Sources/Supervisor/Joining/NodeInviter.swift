@@ -73,7 +73,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     }
 
     var problems: [Problem] {
-        let differs = parts.records.value(Self.digestKey).map { !parts.records.peers.isEmpty && $0 != keyDigest } ?? false
+        let differs = keyCheck.differs(from: parts.records.value(Self.digestKey)) && !parts.records.peers.isEmpty
         keysDifferSince = differs ? keysDifferSince ?? StateFolder.now : nil
         let text = "agents.key or clients.key differs from the cluster's, so invites fail here; join this node again"
         return keysDifferSince.map { [Problem(.configuration, .critical, since: $0, text)] } ?? []
@@ -85,7 +85,8 @@ final class NodeInviter: NodeFeature, OperationSource {
         return files
     }
 
-    private var keyDigest: [UInt8] { SHA256.hash(tokenKeys.sorted { $0.key < $1.key }.flatMap(\.value)) }
+    private var keyDigest: [UInt8] { TokenKeyCheck.digest(of: tokenKeys) }
+    private lazy var keyCheck = TokenKeyCheck(parts.state)
 
     // MARK: Inviting
 

@@ -30,6 +30,7 @@ final class SettingsEditor {
     private let lifecycle: Lifecycle
     private let reloader: () -> Reloader
     private(set) var isBusy = false
+    private lazy var queue = DiskQueue(parts.disk)
 
     private static let pause = Duration.milliseconds(50)
     private static let pausesMax = 200
@@ -42,10 +43,15 @@ final class SettingsEditor {
 
     /// Whether the caller may change something now. It must then call `end`.
     func begin() -> Bool {
-        guard !isBusy, lifecycle.change.isNone, lifecycle.machine.mayReload, !lifecycle.isFrozen else { return false }
+        guard !isBusy, mayReload else { return false }
         isBusy = true
         return true
     }
+
+    var mayReload: Bool { lifecycle.change.isNone && lifecycle.machine.mayReload && !lifecycle.isFrozen }
+
+    /// Set while the node's settings can't be checked, because a file hangs.
+    var stall: String? { queue.isStalled ? "a file of the node's settings does not respond; see piko server status problems" : nil }
 
     func end() { isBusy = false }
 
@@ -65,40 +71,32 @@ final class SettingsEditor {
                     timer = own
                     own?.schedule(after: Self.pause)
                 } else {
-                    call.refuse(Refusal(.tryAgain, "the node is busy with another change, or is shutting down; try again"))
+                    call.refuse(Refusal(.tryAgain, stall ?? "the node is busy with another change, or is shutting down; try again"))
                 }
             }
             timer?.schedule(after: .zero)
         }
     }
 
-    func read() throws(ConfigError) -> StoredSettings {
-        let stored = try StoredSettings(parts.invocation.strictly, environment: ProgramEnvironment.variables)
-        guard !stored.folder.isEmpty, ProgramEnvironment.realPath(parts.state.path()) == stored.folder else {
-            throw ConfigError("server.state_dir: is not set, or has changed; set it and reload the server")
-        }
-        return stored
+    var files: SettingsFiles { SettingsFiles(invocation: parts.invocation, folder: parts.state.path()) }
+
+    /// Runs `work` on a thread. Nothing else writes the settings meanwhile.
+    func inspect<Value: Sendable>(_ work: @escaping @Sendable (SettingsFiles) -> Value, then done: @escaping (Value) -> Void) {
+        parts.state.runAsOwner(on: queue, at: parts.state.path(), { [files] in work(files) }, then: done)
     }
 
-    func isInForce(_ shared: SettingsBundle) -> Bool {
-        let path = "\(parts.state.path())/\(StoredSettings.sharedName)"
-        return (try? FileContents.readFile(path, bytesMax: ConfigFile.bytesMax)) == shared.values.yaml
-    }
+    // MARK: Steps of a reload, for which the loop waits
 
-    /// Throws what a reload with these shared settings would find, apart from ports that are taken.
-    @discardableResult
+    func read() throws(ConfigError) -> StoredSettings { try files.read() }
+
     func check(_ shared: SettingsBundle) throws(ConfigError) -> GenerationSetup {
-        var stored = try read()
-        stored.shared = shared.values
-        let copies = try FolderChange(writing: shared.files, in: stored.folder)
-        defer { copies.undo() }
-        let setup = try GenerationSetup(reading: try stored.load(read: FileContents.read))
-        if let problem = setup.tokenKeys.problem { throw ConfigError(problem) }
-        return setup
+        queue.finishAll()
+        return try files.check(shared)
     }
 
     /// `done` gets the reason if the reload failed. `movesGossip`: the caller moves the gossip port afterwards.
     func reload(with files: [String: [UInt8]], movesGossip: Bool = false, _ done: @escaping (String?) -> Void) throws(ConfigError) {
+        queue.finishAll()
         let change = try FolderChange(writing: files, in: parts.state.path())
         reloader().reload(movesGossip: movesGossip, followsCluster: true) { outcome in
             if outcome.failure != nil { change.undo() }

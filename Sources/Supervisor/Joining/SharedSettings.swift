@@ -26,6 +26,8 @@ final class SharedSettings: NodeFeature {
     private var since = StateFolder.now
     /// Those who wait for the outcome of the next attempt to follow the record.
     private var waiting: [([UInt8]) -> Void] = []
+    /// Those who wait for the running attempt.
+    private var served: [([UInt8]) -> Void] = []
 
     private static let key = SettingsRecords.baseKey
     static let (checkCall, outcomeCall) = ("settings-check", "settings-outcome")
@@ -46,15 +48,20 @@ final class SharedSettings: NodeFeature {
         timer?.schedule(after: .zero)
         parts.calls.serve(Self.checkCall) { [unowned self] request, _, reply in
             do throws(ConfigError) {
-                try editor.check(try SharedKeys.bundle(JSONValue(document: request)))
-                reply([])
+                if let stall = editor.stall { throw ConfigError(stall) }
+                let bundle = try SharedKeys.bundle(JSONValue(document: request))
+                editor.inspect { files in
+                    Result { () throws(ConfigError) in _ = try files.check(bundle) }
+                } then: { result in
+                    reply(Array((result.failure?.message ?? "").utf8))
+                }
             } catch {
                 reply(Array(error.message.utf8))
             }
         }
         adminAccess.start()
         parts.calls.serve(Self.outcomeCall) { [unowned self] _, _, reply in
-            guard waiting.count < Self.waitingMax else { return reply(Array("is busy with another change".utf8)) }
+            guard waiting.count + served.count < Self.waitingMax else { return reply(Array("is busy with another change".utf8)) }
             waiting.append(reply)
             timer?.schedule(after: .zero)
         }
@@ -153,18 +160,14 @@ final class SharedSettings: NodeFeature {
             """
     }
 
-    /// The restored token keys that this node does not use yet.
-    private var lackingKeys: [String: [UInt8]] {
+    /// The token keys that a restore has put into the records.
+    private var tokenKeys: [String: [UInt8]] {
         var files: [String: [UInt8]] = [:]
-        for name in JoinToken.tokenKeyNames {
-            guard let key = parts.records.value(RecordKey(.tokenKey, name)) else { continue }
-            if (try? FileContents.readFile("\(parts.state.path())/\(name)", bytesMax: 65_536)) != key { files[name] = key }
-        }
-        // Other nodes get their keys from `join`, and `new-keys` may have replaced them.
-        return files.isEmpty || (try? editor.read())?.isConfiguredMember == false ? [:] : files
+        for name in JoinToken.tokenKeyNames { files[name] = parts.records.value(RecordKey(.tokenKey, name)) }
+        return files
     }
 
-    private func isInForce(_ bundle: SettingsBundle) -> Bool { editor.isInForce(bundle) && lackingKeys.isEmpty }
+    private func isInForce(_ bundle: SettingsBundle) -> Bool { editor.files.changes(for: bundle, tokenKeys: tokenKeys) == nil }
 
     /// A starting node serves only once it has caught up, and has applied the settings that it missed.
     private func releaseIfCurrent() {
@@ -180,32 +183,56 @@ final class SharedSettings: NodeFeature {
         }
         repairBase()
         timer?.schedule(after: Self.retryTime)
+        // Whoever asks from now on may mean newer records.
+        served += exchange(&waiting, with: [])
         do throws(ConfigError) {
             let bundle = try current()
-            if isInForce(bundle) { return followed(bundle, failure: nil) }
-            try editor.check(bundle)
-            let files = bundle.stateFiles(as: StoredSettings.sharedName).merging(lackingKeys) { $1 }
-            try editor.reload(with: files) { [unowned self] in followed(bundle, failure: $0) }
+            editor.inspect { [tokenKeys] files in
+                Result { () throws(ConfigError) -> [String: [UInt8]]? in
+                    guard let changes = files.changes(for: bundle, tokenKeys: tokenKeys) else { return nil }
+                    try files.check(bundle)
+                    return changes
+                }
+            } then: { [unowned self] changes in
+                reload(bundle, changes)
+            }
         } catch {
-            followed(nil, failure: error.message)
+            report(failure: error.message)
         }
     }
 
-    private func followed(_ bundle: SettingsBundle?, failure: String?) {
+    private func reload(_ bundle: SettingsBundle, _ changes: Result<[String: [UInt8]]?, ConfigError>) {
+        do throws(ConfigError) {
+            guard let files = try changes.get() else { return followed(bundle, failure: nil) }
+            // Another change may have begun during the check.
+            guard editor.mayReload else {
+                timer?.schedule(after: .milliseconds(50))
+                return editor.end()
+            }
+            try editor.reload(with: files) { [unowned self] in followed(bundle, failure: $0) }
+        } catch {
+            report(failure: error.message)
+        }
+    }
+
+    private func followed(_ bundle: SettingsBundle, failure: String?) {
+        editor.inspect({ $0.tidy(for: bundle) }, then: { [unowned self] in report(failure: failure, differences: $0) })
+    }
+
+    private func report(failure: String?, differences found: [String]? = nil) {
         editor.end()
+        guard timer != nil else { return }
         let before = complaint
         self.failure = failure
+        differences = found ?? differences
         failureChanged()
         if failure == nil { releaseIfCurrent() }
-        if let bundle, let stored = try? editor.read() {
-            stored.removeUnusedFiles()
-            if let own = try? stored.ownSharedPart() { differences = SharedKeys.differences(own: own, shared: bundle) }
-        }
         if let complaint, complaint != before {
             since = StateFolder.now
             parts.log.warn(.cluster, "this node's settings differ from the cluster's") { $0.field("err", complaint) }
         }
-        answerWaiting(complaint ?? "")
+        for reply in exchange(&served, with: []) { reply(Array((complaint ?? "").utf8)) }
+        if !waiting.isEmpty { timer?.schedule(after: .zero) }
     }
 
     private func answerWaiting(_ text: String) { for reply in exchange(&waiting, with: []) { reply(Array(text.utf8)) } }

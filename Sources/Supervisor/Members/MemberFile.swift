@@ -30,6 +30,9 @@ final class MemberFile {
         file.refresh()
     }
 
+    func whenSaved(_ done: @escaping () -> Void) { file.save { _ in done() } }
+
+    /// Makes the loop wait. Only a node that starts, or gets another ID, needs it.
     func flush() { file.flush() }
 
     private func save() {

@@ -58,6 +58,9 @@ final class Membership: NodeFeature {
         entry.state.isLive ? nil : entry.member.stopped ?? file.contents.seen[entry.id]
     }
 
+    /// Calls `done` once a restart would remember whether the node is drained.
+    func whenSaved(_ done: @escaping () -> Void) { file.whenSaved(done) }
+
     // MARK: Events
 
     func start() {
@@ -67,10 +70,7 @@ final class Membership: NodeFeature {
         }
         isRunning = true
         takesOverUntil = parts.loop.now + Self.takeOverTime
-        readiness.outOfUseChanged = { [unowned self] in
-            update()
-            file.flush()
-        }
+        readiness.outOfUseChanged = { [unowned self] in update() }
         cluster()?.farewells.append { [unowned self] done in
             stopped = StateFolder.now
             guard own.hasRecord else { return done() }

@@ -1,6 +1,7 @@
 // Keeps the records in step with the files that version 0.3.0 and `piko server invite` use. It imports `invites/` and the list of revoked
 // tokens, copies revocations back into that list in case the records are lost, and writes `invite-terms`.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoDocuments
@@ -21,7 +22,18 @@ final class OwnerFileWatch: NodeFeature {
     private let importFile: StateFile
     private var imported: FileImport
     private var invited: [String: FileImport.Invited] = [:]
-    private var stamps: (invites: FileStamp?, list: FileStamp?)
+    private var stamps = OwnerFileJobs.Stamps()
+    /// The keys and the certificate that an invite needs.
+    private(set) var inviteFiles = FileSnapshot()
+    /// The state folder's path without symbolic links.
+    private(set) var realFolder: String?
+    private lazy var queue = DiskQueue(parts.disk)
+    /// Whether a pass over the files is under way.
+    private var isBusy = false
+    /// Who waits for that pass, and who for the next one.
+    private var served: [() -> Void] = []
+    private var waiting: [() -> Void] = []
+    private lazy var patience = CallbackTimer(parts.loop) { [unowned self] in stopWaiting() }
     private var isStale = true
     private var listPath = ""
     /// Final revocations that the list lacks, and how many more it takes without being parsed again.
@@ -31,6 +43,9 @@ final class OwnerFileWatch: NodeFeature {
     /// Set while the list lacks revocations.
     private var copyProblem: Problem?
     private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in refresh() }
+
+    /// How long a command waits for these files. They only copy the records.
+    private static let waitMax = Duration.seconds(3)
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, controlSocket: @escaping () -> String?) {
         (self.parts, self.lifecycle, self.table, self.controlSocket) = (parts, lifecycle, table, controlSocket)
@@ -46,9 +61,10 @@ final class OwnerFileWatch: NodeFeature {
     private var config: ServerConfig { lifecycle.setup.config }
     private var hasDomain: Bool { !config.server.domain.isEmpty }
     private var files: OwnerFiles { OwnerFiles(folder: config.stateFolder) }
-    private var invitesFolder: String { DomainFiles(folder: config.stateFolder).invites }
+    private var workingFolder: String { ProgramEnvironment.workingDirectory ?? "." }
+    private var jobs: OwnerFileJobs { OwnerFileJobs(config) }
 
-    var terms: InviteTerms { InviteTerms(config, folder: ProgramEnvironment.workingDirectory ?? ".", controlSocket: controlSocket() ?? "") }
+    var terms: InviteTerms { InviteTerms(config, folder: workingFolder, controlSocket: controlSocket() ?? "") }
 
     func start() {
         isRunning = true
@@ -57,10 +73,12 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     func stop() {
+        queue.finishIfPermitted()
         isStale = true
         refresh()
         isRunning = false
         timer.cancel()
+        stopWaiting()
     }
 
     private func revocationsChanged(_ entries: Set<Revocation>) {
@@ -71,20 +89,29 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     /// One revocation must not cost a reading of all others.
-    private func appendCopies() {
+    private func appendCopies(then done: @escaping () -> Void) {
         let entries = exchange(&uncopied, with: [])
-        if entries.isEmpty || isStale { return }
+        if entries.isEmpty || isStale { return done() }
         let lines = RevocationText.copies(of: entries)
-        func append() -> [UInt8]? { OwnerFiles.appendRevocations(lines, to: listPath, stamp: stamps.list) }
-        guard let bytes = hasDomain ? files.locking(append) : append() else { return isStale = true }
-        let stamp = FileStamp(of: listPath)
-        // Someone may have written the file right after us.
-        guard (try? FileContents.readFile(listPath, bytesMax: bytes.count)) == bytes else { return isStale = true }
-        table.revocations.fileGrew(from: stamps.list, to: stamp, bytes: bytes)
-        stamps.list = stamp
+        table.revocations.fileWillGrow(from: stamps.list)
+        parts.state.runAsOwner(on: queue, at: listPath) { [jobs, stamps] in
+            jobs.append(lines, to: stamps.list)
+        } then: { [self] file in
+            if let file, let bytes = try? file.contents() {
+                table.revocations.fileGrew(from: stamps.list, to: file.stamp, bytes: bytes)
+                stamps.list = file.stamp
+            } else {
+                isStale = true
+            }
+            done()
+        }
     }
 
     func configurationChanged() {
+        if parts.disk.mayWait {
+            realFolder = ProgramEnvironment.realPath(config.stateFolder)
+            inviteFiles = FileSnapshot(reading: invitePaths, bytesMax: SecretFile.bytesMax)
+        }
         let before = exchange(&listPath, with: config.server.revokedTokensFile)
         followRecords()
         if before != listPath || room == 0 { refreshSoon() }
@@ -116,41 +143,111 @@ final class OwnerFileWatch: NodeFeature {
 
     /// The folder's existence also tells a start not to replace a lost list of revoked tokens by an empty one.
     func note(_ order: InviteOrder, isOldKind: Bool) throws(Refusal) {
-        guard isOldKind || !FileContents.isDirectory(invitesFolder) else { return }
-        try files.locking { () throws(Refusal) in
-            if isOldKind { try files.record(order) } else { try? FileAccess.makeFolders(invitesFolder) }
+        if isOldKind {
+            // Such an invite works without a record, so its file takes the place of the append to the records.
+            if let stall = parts.state.stall { throw Refusal(.conflict, "cannot record the invite: \(stall)") }
+            try files.locking { () throws(Refusal) in try files.record(order) }
+        } else if stamps.invites == nil, !queue.isStalled {
+            parts.state.runAsOwner(on: queue, at: jobs.invitesFolder, { [jobs] in jobs.makeInvitesFolder() }, then: { _ in })
         }
     }
 
-    func refresh() {
-        guard isRunning else { return }
-        guard hasDomain || !table.book.revoked.isEmpty else { return isStale = false }
-        defer { timer.schedule(after: RevocationList.refreshEvery) }
-        appendCopies()
-        let now = (invites: FileStamp(of: invitesFolder), list: FileStamp(of: config.server.revokedTokensFile))
-        guard isStale || now != stamps || copyProblem != nil && StateFolder.now % 30 == 0 else { return }
-        if hasDomain, now.invites != stamps.invites { readInvites() }
-        stamps = now
-        // An import before the node has caught up would create users that the cluster has already.
-        let imports = hasDomain && parts.records.progress != .catchingUp && !lifecycle.isFrozen
-        var list: RevocationText?
-        try? OwnerFiles.editRevocations(at: config.server.revokedTokensFile) {
-            list = $0; return false
+    var isCopying: Bool { isBusy || isStale || !uncopied.isEmpty || !queue.isIdle }
+
+    private var invitePaths: [String] {
+        guard hasDomain else { return [] }
+        let terms = terms
+        let certificate = LocalCertificate(of: config).map(\.file).map { $0.hasPrefix("/") ? $0 : "\(workingFolder)/\($0)" }
+        return [terms.agents.keyFile, terms.clients.keyFile, certificate ?? ""]
+    }
+
+    // MARK: A pass over the files
+
+    /// Calls `done` once the files have been read and brought up to date, or have taken too long. Callers keep their order.
+    func refresh(then done: @escaping () -> Void) {
+        guard isRunning, !queue.isStalled || patience.isScheduled else { return done() }
+        waiting.append(done)
+        if !patience.isScheduled { patience.schedule(after: Self.waitMax) }
+        refresh()
+    }
+
+    private func stopWaiting() {
+        let all = exchange(&served, with: []) + exchange(&waiting, with: [])
+        for done in all { done() }
+    }
+
+    private func refresh() {
+        guard isRunning, !isBusy else { return }
+        guard hasDomain || !table.book.revoked.isEmpty else {
+            isStale = false
+            return stopWaiting()
         }
-        if imports { importFiles(list) }
+        isBusy = true
+        served = exchange(&waiting, with: [])
+        appendCopies { [self] in read() }
+    }
+
+    private func read() {
+        let asked = jobs
+        let isForced = isStale || copyProblem != nil && StateFolder.now % 30 == 0
+        let paths = served.isEmpty ? [] : invitePaths
+        queue.run(from: asked.folder) { [stamps] progress in
+            (asked.read(after: stamps, isForced: isForced, progress), FileSnapshot(reading: paths, bytesMax: SecretFile.bytesMax, progress))
+        } then: { [self] reading, keys in
+            guard isRunning, asked == jobs else { return endPass() }
+            if !paths.isEmpty { inviteFiles = keys }
+            if let reading { follow(reading) } else { endPass() }
+        }
+    }
+
+    private func follow(_ reading: OwnerFileJobs.Reading) {
+        if let found = reading.invites {
+            let before = exchange(&invited, with: [:])
+            for (name, file) in found {
+                invited[name] = file.ids.map { FileImport.Invited(ids: $0, modified: file.modified) } ?? before[name]
+            }
+        }
+        stamps = reading.stamps
+        let parsed = Result { try RevocationText(path: listPath, bytes: try reading.list?.contents() ?? []) }
+        var list = try? parsed.get()
+        // An import before the node has caught up would create users that the cluster has already.
+        if hasDomain, parts.records.progress != .catchingUp, !lifecycle.isFrozen { importFiles(list) }
         let isBehind = list?.copy(from: table.book) ?? !table.book.revocations.isEmpty
-        if isBehind { copyRevocations() } else { copyProblem = nil }
-        room = copyProblem == nil ? list?.room ?? 0 : 0
+        room = list?.room ?? 0
         uncopied = []
         isStale = false
+        guard isBehind else { return copied(failure: nil) }
+        do {
+            replaceList(reading.list?.stamp, with: try (list ?? parsed.get()).bytes())
+        } catch {
+            copied(failure: (error as? ConfigError)?.message ?? "\(error)")
+        }
     }
 
-    private func readInvites() {
-        let before = exchange(&invited, with: [:])
-        for name in files.invitedNames {
-            let (modified, ids) = (FileStamp(of: files.invitesPath(of: name))?.modified ?? 0, try? files.invites(of: name).ids)
-            invited[name] = ids.map { FileImport.Invited(ids: $0, modified: modified) } ?? before[name]
+    private func replaceList(_ stamp: FileStamp?, with bytes: [UInt8]) {
+        parts.state.runAsOwner(on: queue, at: listPath) { [jobs] in
+            jobs.replaceList(stamp, with: bytes)
+        } then: { [self] error in
+            guard error?.code == ESTALE else { return copied(failure: error?.description) }
+            isStale = true
+            endPass()
         }
+    }
+
+    private func copied(failure: String?) {
+        let since = copyProblem?.since ?? StateFolder.now
+        copyProblem = failure.map { Problem(.configuration, .warning, since: since, "cannot keep a copy of the revocations: \($0)") }
+        if failure != nil { room = 0 }
+        endPass()
+    }
+
+    private func endPass() {
+        isBusy = false
+        guard isRunning else { return }
+        let pause = isStale || !uncopied.isEmpty ? .milliseconds(50) : RevocationList.refreshEvery
+        timer.schedule(after: waiting.isEmpty ? pause : .zero)
+        if waiting.isEmpty { patience.cancel() } else { patience.schedule(after: Self.waitMax) }
+        for done in exchange(&served, with: []) { done() }
     }
 
     private func importFiles(_ list: RevocationText?) {
@@ -167,18 +264,7 @@ final class OwnerFileWatch: NodeFeature {
         }
     }
 
-    private func copyRevocations() {
-        func copy() throws(ConfigError) {
-            try OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { $0.copy(from: table.book) }
-        }
-        do throws(ConfigError) {
-            if hasDomain { try files.locking(copy) } else { try copy() }
-            copyProblem = nil
-        } catch {
-            let text = "cannot keep a copy of the revocations: \(error.message)"
-            copyProblem = Problem(.configuration, .warning, since: copyProblem?.since ?? StateFolder.now, text)
-        }
-    }
+    var unfinishedWork: UnfinishedWork? { served.isEmpty && waiting.isEmpty ? nil : .slow(refusal: nil) }
 
     /// A server without the list has not asked for one.
     var problems: [Problem] { config.server.revokedTokensFile.isEmpty ? [] : [table.revocations.problem, copyProblem].compactMap(\.self) }

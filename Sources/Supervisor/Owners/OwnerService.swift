@@ -60,15 +60,11 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private var config: ServerConfig { lifecycle.setup.config }
     private var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000 }
 
-    func isKept(in folder: String) -> Bool { ProgramEnvironment.realPath(config.stateFolder) == folder }
+    func isKept(in folder: String) -> Bool { files.realFolder == folder }
 
     /// Scripts invite right after a start.
     func whenCurrent(_ run: @escaping () -> Void) {
-        let prepared = { [unowned self] in
-            // The change itself reports a failure.
-            try? prepare()
-            run()
-        }
+        let prepared = { [files] in files.refresh(then: run) }
         guard parts.records.progress == .catchingUp else { return prepared() }
         waiting.append(prepared)
         if !patience.isScheduled { patience.schedule(after: .seconds(30)) }
@@ -133,7 +129,6 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     func reset(_ order: InviteOrder, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {
         _ = try existing(order.name)
         try invite(order, UserChange(), endsOthers: true, done)
-        files.refresh()
     }
 
     private func invite(_ order: InviteOrder, _ change: UserChange, endsOthers: Bool, _ done: @escaping (NewInvite, WriteOutcome) -> Void)
@@ -160,12 +155,13 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let isOldKind = needsOldKind && change.fitsOldInvite(of: user)
         let scope = ClaimScope(hosts: user.hosts + (change.hosts ?? []), ports: user.ports + (change.ports ?? []))
         let terms = files.terms
-        let token = try order.signed(terms, old: isOldKind ? (scope, change.endpointsMax ?? user.endpointsMax) : nil)
+        let token = try order.signed(
+            terms, old: isOldKind ? (scope, change.endpointsMax ?? user.endpointsMax) : nil, read: files.inviteFiles.read)
         try files.note(order, isOldKind: isOldKind)
         changes.append(OwnerRecords.add(User.Invite(id: order.id, expiry: order.expiry, isOldKind: isOldKind), to: user.id))
         let invite = NewInvite(
             id: order.id, token: token.text, line: terms.login(token), expiry: order.expiry, isOldKind: isOldKind,
-            environmentLine: terms.environmentLine(token) { try? FileContents.readFile($0, bytesMax: 65_536) })
+            environmentLine: terms.environmentLine(token) { try? files.inviteFiles.read($0, bytesMax: 65_536) })
         try write(changes, isBestEffort: isOldKind) { done(invite, $0) }
     }
 
@@ -188,7 +184,6 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     func end(_ name: String, _ done: @escaping Done) throws(Refusal) {
         _ = try existing(name)
         try write(table.book.ending(name, at: now), done)
-        files.refresh()
     }
 
     func revoke(_ entry: Revocation, _ done: @escaping Done) throws(Refusal) {
@@ -197,17 +192,14 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         }
         try prepare()
         try write([OwnerRecords.revoke(entry)], done)
-        files.refresh()
     }
 
     func releaseClaims(ofTenant tenant: String) { leases.release { $0.tenant == tenant } }
 
     // MARK: Steps
 
-    /// A change must see the invites that have just been written to the files.
     func prepare() throws(Refusal) {
         guard !lifecycle.isFrozen else { throw Refusal(.conflict, "the node is being upgraded; try again") }
-        files.refresh()
     }
 
     private func existing(_ name: String) throws(Refusal) -> User {
@@ -253,11 +245,12 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         }
     }
 
-    /// The store answers a refusal before it returns.
+    /// The store answers a refusal before it returns. `done` also waits a moment for the copies in the files.
     private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(Refusal) {
         var (refusal, hasReturned) = (RecordRefusal?.none, false)
-        parts.records.write(table.book.binding(changes), isBestEffort: isBestEffort) { outcome in
-            if outcome.refusal != nil, !hasReturned { refusal = outcome.refusal } else { done(outcome) }
+        parts.records.write(table.book.binding(changes), isBestEffort: isBestEffort) { [files] outcome in
+            if outcome.refusal != nil, !hasReturned { return refusal = outcome.refusal }
+            if files.isCopying { files.refresh { done(outcome) } } else { done(outcome) }
         }
         hasReturned = true
         if let refusal { throw Refusal(.conflict, refusal.description) }

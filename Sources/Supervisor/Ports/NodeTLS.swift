@@ -22,41 +22,49 @@ struct NodeCredentials {
     /// Towards other nodes; nil: none is spoken to with TLS, or the system has no authorities.
     var nodes: TLSClientMaterial?
 
+    fileprivate static let fileBytesMax = 8 << 20
+
     /// Reads the files, and finds out whether they can be used. Nil: no port speaks TLS.
-    init?(reading config: ServerConfig) throws(ConfigError) {
+    init?(reading config: ServerConfig, from snapshot: FileSnapshot? = nil) throws(ConfigError) {
+        func read(_ path: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
+            if let snapshot { return try snapshot.read(path, bytesMax: bytesMax) }
+            return try FileContents.read(path, bytesMax: bytesMax)
+        }
         if config.acme.isEnabled, config.certificateFolder == nil {
             throw ConfigError("acme.accept_terms: certificates need a folder that survives restarts; set server.state_dir or acme.storage")
         }
         let secure = config.securePorts
         if secure.isEmpty, config.proxy.ports.withTLS.isEmpty { return nil }
         do throws(TLSFileError) {
-            for (port, files) in secure { ports[port] = try files.read(FileContents.read) }
-            for port in config.proxy.ports.withTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(FileContents.read) }
-            nodes = try Self.readNodes(config.proxy.nodeTLS, alsoTrusting: ownAuthorities(config))
+            for (port, files) in secure { ports[port] = try files.read(read) }
+            for port in config.proxy.ports.withTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(read) }
+            nodes = try Self.readNodes(config.proxy.nodeTLS, alsoTrusting: ownAuthorities(config, snapshot ?? FileSnapshot()), read)
         } catch {
             throw ConfigError(error.description)
         }
     }
 
     /// The nodes of a domain share their certificates or their CA, which the system may not know.
-    private func ownAuthorities(_ config: ServerConfig) -> [UInt8] {
+    private func ownAuthorities(_ config: ServerConfig, _ snapshot: FileSnapshot) -> [UInt8] {
         guard !config.server.domain.isEmpty else { return [] }
-        let roots = config.acme.isEnabled ? try? FileContents.readFile(config.acme.rootAuthorities, bytesMax: 1 << 20) : nil
+        let roots = config.acme.isEnabled ? try? snapshot.read(config.acme.rootAuthorities, bytesMax: 1 << 20) : nil
         let files = (ports[.proxy]?.certificates.map(\.certificate) ?? []) + [roots ?? []]
         return files.filter { (try? TLSContext(clientTrusting: .authorities($0))) != nil }.flatMap { $0 + [0x0a] }
     }
 
-    private static func readNodes(_ tls: ClientTLS, alsoTrusting own: [UInt8]) throws(TLSFileError) -> TLSClientMaterial? {
+    private static func readNodes(
+        _ tls: ClientTLS, alsoTrusting own: [UInt8], _ read: (_ path: String, _ bytesMax: Int) throws(SystemError) -> [UInt8]
+    ) throws(TLSFileError) -> TLSClientMaterial? {
         let trustsSystem = tls.rootAuthorities.isEmpty && !tls.skipsVerification
         // `read` tries the authorities, and parsing the system's would stall the loop. They replace `.everyone` below.
         var files = TLSClientFiles(setting: "proxy.tls.client", trustsEveryone: tls.skipsVerification || trustsSystem)
         if !tls.certificate.isEmpty { files.pair = TLSFilePair(certificate: tls.certificate, key: tls.key) }
         files.rootAuthorities = tls.rootAuthorities
-        var material = try files.read(FileContents.read)
+        var material = try files.read(read)
         guard trustsSystem else { return material }
         // A worker can't read the system's.
         for path in SystemAuthorities.paths {
-            guard let bytes = try? FileContents.read(path, bytesMax: 8 << 20), !bytes.isEmpty else { continue }
+            guard let bytes = try? read(path, fileBytesMax), !bytes.isEmpty else { continue }
             material.trust = .authorities(own + bytes)
             return material
         }
@@ -162,26 +170,26 @@ final class NodeTLS {
     private var ticketKeys: [SecretBytes] = []
     private var rotation: CallbackTimer?
     private var watch: CallbackTimer?
-    /// What the files were like when they were looked at last.
-    private var stamps: [FileStamp?] = []
+    private let files: FileWatch
 
     /// Three keys live as long as a session may be resumed (`SESSION_SECONDS` of CTLS), and no longer than a day.
     private static let rotateEvery = Duration.seconds(6 * 3_600)
     private static let keysMax = 3
     private static let lookEvery = Duration.seconds(5)
 
-    init(_ loop: Loop, log: Logger, lifecycle: Lifecycle, processes: ProcessTable) {
+    init(_ disk: Disk, log: Logger, lifecycle: Lifecycle, processes: ProcessTable) {
         self.log = log
         self.lifecycle = lifecycle
         self.processes = processes
+        files = FileWatch(disk, bytesMax: NodeCredentials.fileBytesMax)
         addKey()
-        rotation = CallbackTimer(loop) { [unowned self] in rotate() }
-        watch = CallbackTimer(loop) { [unowned self] in look() }
+        rotation = CallbackTimer(disk.loop) { [unowned self] in rotate() }
+        watch = CallbackTimer(disk.loop) { [unowned self] in look() }
     }
 
     /// From now on keys change, and files are watched.
     func start() {
-        stamps = lifecycle.setup.config.filesOfTLS.map { FileStamp(of: $0) }
+        files.reset(to: WatchedFiles(known: lifecycle.setup.config.filesOfTLS.map { ($0, FileStamp(of: $0)) }))
         rotation?.schedule(after: Self.rotateEvery)
         watch?.schedule(after: Self.lookEvery)
     }
@@ -226,11 +234,18 @@ final class NodeTLS {
     private func look() {
         watch?.schedule(after: Self.lookEvery)
         guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup.credentials != nil else { return }
-        let now = lifecycle.setup.config.filesOfTLS.map { FileStamp(of: $0) }
-        guard now != stamps else { return }
-        stamps = now
+        let setup = lifecycle.setup
+        let authorities = SystemAuthorities.paths + [setup.config.acme.rootAuthorities]
+        files.look(at: setup.config.filesOfTLS, with: authorities) { [unowned self] snapshot in
+            // A reload may have read newer files meanwhile.
+            guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup === setup else { return files.reset() }
+            use(snapshot)
+        }
+    }
+
+    private func use(_ snapshot: FileSnapshot) {
         do throws(ConfigError) {
-            guard let fresh = try NodeCredentials(reading: lifecycle.setup.config) else { return }
+            guard let fresh = try NodeCredentials(reading: lifecycle.setup.config, from: snapshot) else { return }
             if let old = lifecycle.setup.credentials, fresh.isSame(as: old) { return }
             lifecycle.setups[lifecycle.machine.currentGeneration] = lifecycle.setup.with(credentials: fresh)
             giveAll()

@@ -58,7 +58,7 @@ final class ProblemWatch {
     func check() -> [Problem] {
         var problems = backdated(features.flatMap { $0.problems })
         problems += overloadProblems() + diskProblems() + counterProblems() + workerProblems() + oldWorkers() + lostNodes()
-        problems += oldNodes.problems + configurationProblems() + parts.state.problems
+        problems += oldNodes.problems + configurationProblems() + parts.state.problems + parts.disk.problems
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
             // A text may hold a time, so it does not identify its problem.
@@ -123,8 +123,9 @@ final class ProblemWatch {
     private func diskProblems() -> [Problem] {
         let folder = lifecycle.setup.config.stateFolder
         var shortage: (isFull: Bool, text: String)?
+        parts.state.measureSpace()
         do throws(SystemError) {
-            if !folder.isEmpty { shortage = try FolderSpace(of: folder).shortage }
+            shortage = try parts.state.space?.get().shortage
         } catch {
             shortage = (true, SystemError.text(of: error.code))
         }

@@ -6,21 +6,34 @@ import PikoReactor
 final class FormerPeers {
     private(set) var addresses: [String] = []
     private let folder: StateFolder
+    private let watch: FileWatch
+    private let remover: DiskQueue
 
     private static let addressesMax = 8
 
-    init(in folder: StateFolder) { self.folder = folder }
+    init(in folder: StateFolder) {
+        self.folder = folder
+        watch = FileWatch(folder.disk, bytesMax: 4_096)
+        remover = DiskQueue(folder.disk)
+    }
 
     var path: String { "\(folder.path())/peers" }
 
     /// The operator removes the file to say that the node is meant to be alone.
     func read() {
-        let bytes = folder.path().isEmpty ? [] : (try? FileContents.readFile(path, bytesMax: 4_096)) ?? []
-        addresses = bytes.split(separator: 0x0a).prefix(Self.addressesMax).map { String(decoding: $0, as: UTF8.self) }
+        guard !folder.path().isEmpty else { return addresses = [] }
+        guard remover.isIdle else { return }
+        watch.look(at: [path]) { [self] snapshot in
+            guard let file = snapshot.files[path], !file.isUnreadable else { return }
+            let bytes = (try? file.contents()) ?? []
+            addresses = bytes.split(separator: 0x0a).prefix(Self.addressesMax).map { String(decoding: $0, as: UTF8.self) }
+        }
     }
 
     func forget() {
-        if !addresses.isEmpty { FileContents.remove(path) }
+        guard !addresses.isEmpty else { return }
         addresses = []
+        watch.reset()
+        remover.add(at: path) { [path] in FileContents.remove(path) }
     }
 }

@@ -1,6 +1,5 @@
 // The node's records key: reads its file, and gives a running cluster its first one. See docs/security.md.
 
-import Glibc
 import PikoBase
 import PikoReactor
 import PikoRecords
@@ -14,6 +13,7 @@ final class RecordsKeyring {
     private(set) var failure: String?
     private let folder: StateFolder
     private let calls: NodeCalls
+    private let queue: DiskQueue
     /// Who waits for the key that this node is handing out.
     private var waiting: [(Result<RecordsKey, CallFailure>) -> Void] = []
 
@@ -25,7 +25,8 @@ final class RecordsKeyring {
     init(in folder: StateFolder, calls: NodeCalls) {
         self.folder = folder
         self.calls = calls
-        calls.serve(Self.service) { [unowned self] request, sender, reply in reply(Array((take(request, from: sender) ?? "").utf8)) }
+        queue = DiskQueue(folder.disk)
+        calls.serve(Self.service) { [unowned self] request, sender, reply in take(request, from: sender) { reply(Array(($0 ?? "").utf8)) } }
     }
 
     private var path: String? { Self.givenPath ?? (folder.path().isEmpty ? nil : "\(folder.path())/\(RecordsKey.fileName)") }
@@ -39,36 +40,49 @@ final class RecordsKeyring {
 
     /// Reads the file again. A running node keeps its last good key, and restores a missing file.
     func refresh() {
-        guard let path else { return }
+        queue.finishIfPermitted()
+        guard let path, queue.isIdle else { return }
+        queue.run(at: path, { FileCopy(reading: path, bytesMax: 4_096) }, then: { [self] in follow($0, at: path) })
+    }
+
+    private func follow(_ file: FileCopy, at path: String) {
         do throws(SystemError) {
-            let found = RecordsKey(text: String(decoding: try FileContents.readFile(path, bytesMax: 4_096), as: UTF8.self))
+            let found = RecordsKey(text: String(decoding: try file.contents(), as: UTF8.self))
             key = found ?? key
             failure = found == nil ? "\(path) must hold one word of 32 to 256 characters; copy it from another node" : nil
         } catch {
-            let isMissing = Self.givenPath == nil && (error.code == ENOENT || error.code == ENOTDIR)
-            failure = isMissing ? key.flatMap(replace) : error.description
+            guard Self.givenPath == nil, file.isMissing else { return failure = error.description }
+            guard let key else { return failure = nil }
+            store(key) { [self] in failure = $0 }
         }
     }
 
-    /// Changes the key at this node only. Returns why it can't.
+    /// Changes the key at this node only. Returns why it can't. The loop waits, as for the reload that comes with new keys.
     func replace(_ new: RecordsKey) -> String? {
-        guard Self.givenPath == nil else { return "the records key comes from \(Self.fileVariable); change that file" }
-        guard let path else { return RecordLog.noFolder }
-        do throws(SystemError) {
-            try FileContents.replace(path, with: Array(new.text.utf8))
-        } catch {
-            return error.description
+        var reason: String?
+        queue.finishAll()
+        folder.disk.waiting { store(new) { reason = $0 } }
+        return reason
+    }
+
+    private func store(_ new: RecordsKey, then done: @escaping (_ failure: String?) -> Void) {
+        guard Self.givenPath == nil else { return done("the records key comes from \(Self.fileVariable); change that file") }
+        guard let path else { return done(RecordLog.noFolder) }
+        queue.run(at: path) {
+            SystemError.catching { () throws(SystemError) in try FileContents.replace(path, with: Array(new.text.utf8)) }
+        } then: { [self] error in
+            if let error { return done(error.description) }
+            (key, failure) = (new, nil)
+            folder.log.info(.cluster, "stored the records key") { $0.field("fingerprint", new.clusterID) }
+            done(nil)
         }
-        (key, failure) = (new, nil)
-        folder.log.info(.cluster, "stored the records key") { $0.field("fingerprint", new.clusterID) }
-        return nil
     }
 
     // MARK: The first key
 
     /// Makes a key if there is none. First asks whether all members can take it, because a node that misses it is locked out.
     func ensure(members: [String], done: @escaping (Result<RecordsKey, CallFailure>) -> Void) {
-        refresh()
+        folder.disk.waiting(refresh)
         if let key, waiting.isEmpty { return done(.success(key)) }
         waiting.append(done)
         guard waiting.count == 1 else { return }
@@ -106,11 +120,17 @@ final class RecordsKeyring {
     /// Why this node can't take a first key. A key is never replaced by a call, so new keys never travel under old ones.
     private var obstacle: String? { key != nil ? "it has a records key already" : failure ?? RecordStore.whyNotLasting(folder.path()) }
 
-    /// An empty request only asks. Returns why the node refuses.
-    private func take(_ request: [UInt8], from sender: String) -> String? {
-        if let obstacle { return obstacle }
-        if request.isEmpty { return waiting.isEmpty ? nil : "it is creating a key itself; try again" }
-        guard let new = RecordsKey(text: String(decoding: request, as: UTF8.self)) else { return "the key of \(sender) is malformed" }
-        return replace(new)
+    /// An empty request only asks. `done` gets the reason why the node refuses.
+    private func take(_ request: [UInt8], from sender: String, then done: @escaping (String?) -> Void) {
+        if let stall = folder.stall { return done(stall) }
+        // Another node's key may be on its way to the disk.
+        queue.whenIdle { [self] in
+            if let obstacle { return done(obstacle) }
+            if request.isEmpty { return done(waiting.isEmpty ? nil : "it is creating a key itself; try again") }
+            guard let new = RecordsKey(text: String(decoding: request, as: UTF8.self)) else {
+                return done("the key of \(sender) is malformed")
+            }
+            store(new, then: done)
+        }
     }
 }

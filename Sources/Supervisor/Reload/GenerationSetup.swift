@@ -18,9 +18,12 @@ final class GenerationSetup {
     lazy var owners = OwnerMap(config)
 
     /// `known`: the current setup, whose keys for tokens stay where `isKnown` is true and the settings are the same.
-    init(_ config: ServerConfig, after known: GenerationSetup? = nil, where isKnown: (TokenPort) -> Bool = { _ in false }) {
+    init(
+        _ config: ServerConfig, after known: GenerationSetup? = nil, keySets: FileSnapshot = FileSnapshot(),
+        where isKnown: (TokenPort) -> Bool = { _ in false }
+    ) {
         self.config = config
-        tokenKeys = TokenKeyring(config, after: known?.tokenKeys, where: isKnown)
+        tokenKeys = TokenKeyring(config, after: known?.tokenKeys, keySets: keySets, where: isKnown)
         settings = config.workerSettings.map { PikoControl.Setting(key: $0.0, value: $0.1) }
         credentials = nil
     }

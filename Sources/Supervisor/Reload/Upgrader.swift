@@ -81,7 +81,7 @@ final class Upgrader {
     private func findProblem() -> String? {
         // The new program would read the file and know nothing of the last good list.
         if let problem = revocations.list.problem { return "server.revoked_tokens_file: \(problem)" }
-        keys.refresh()
+        parts.disk.waiting { keys.refresh() }
         return lifecycle.setup.tokenKeys.problemOfKeptKeys ?? handover.descriptorProblem
     }
 

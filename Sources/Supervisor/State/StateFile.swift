@@ -31,9 +31,11 @@ final class StateFile {
         var stamp: FileStamp?
         /// Nil if there is no file.
         var checksum: UInt64?
-    }
 
-    private typealias Write = BackgroundJob<Result<Version, SystemError>>
+        func describes(_ path: String, _ stamp: FileStamp?) -> Bool {
+            self.path == path && self.stamp == stamp && (stamp != nil || checksum == nil)
+        }
+    }
 
     let format: StateFormat
     /// Takes a whole file into the owner's memory. After a failure, it can get the same file again.
@@ -47,13 +49,15 @@ final class StateFile {
     private var readFailure: String?
     private var writeFailure: String?
     private var hasAnnouncedMerge = false
-    private var write: (job: Write, waiting: [(Bool) -> Void])?
+    private let queue: DiskQueue
+    /// Whether a reading or a write is under way. Each may take several jobs.
+    private var isBusy = false
     /// Who waits for the next write.
     private var waiting: [(Bool) -> Void] = []
     /// How many writes in a row have met another writer or a new mount.
     private var conflicts = 0
     private var nextWrite = Instant(nanoseconds: 0)
-    private lazy var starter = CallbackTimer(folder.loop) { [unowned self] in startWrite(inBackground: !folder.isStopped) }
+    private lazy var starter = CallbackTimer(folder.loop) { [unowned self] in startWrite() }
 
     private static let bytesMax = 64 << 20
     private static let conflictsMax = 3
@@ -61,6 +65,7 @@ final class StateFile {
     init(_ format: StateFormat, in folder: StateFolder) {
         self.format = format
         self.folder = folder
+        queue = DiskQueue(folder.disk)
         folder.add(self)
     }
 
@@ -81,36 +86,58 @@ final class StateFile {
 
     /// Reads the file if this run does not know it, and saves what is unsaved.
     func refresh() {
-        guard write == nil else { return }
-        read()
-        if isUnsaved { save() }
+        guard !isBusy else { return }
+        isBusy = true
+        read { [self] in
+            isBusy = false
+            if isUnsaved { save() }
+        }
     }
 
-    private func read() {
-        let directory = folder.path()
-        guard !directory.isEmpty else { return (readFailure, writeFailure) = (nil, nil) }
-        let path = "\(directory)/\(format.name)"
-        var found = Version(path: path, stamp: FileStamp(of: path))
-        if let known, known.path == path, known.stamp == found.stamp, found.stamp != nil || known.checksum == nil {
-            return readFailure = nil
+    /// Whether `refresh` has anything to do, given the file's stamp.
+    func needsRefresh(at stamp: FileStamp?) -> Bool { isUnsaved || failure != nil || known?.describes(path, stamp) != true }
+
+    private var path: String { "\(folder.path())/\(format.name)" }
+
+    private func read(then done: @escaping () -> Void) {
+        guard !folder.path().isEmpty else {
+            (readFailure, writeFailure) = (nil, nil)
+            return done()
         }
-        do throws(SystemError) {
-            let bytes = try FileContents.readFile(path, bytesMax: Self.bytesMax)
-            found.checksum = FNV.hash64(bytes)
-            if found.checksum != known?.checksum, let reason = take(bytes, at: path) { return fail(reason, isOfReading: true) }
-        } catch {
-            guard error.code == ENOENT || error.code == ENOTDIR else { return fail(error.description, isOfReading: true) }
+        queue.run(at: path) { [known, path] () -> FileCopy? in
+            known?.describes(path, FileStamp(of: path)) == true ? nil : FileCopy(reading: path, bytesMax: Self.bytesMax)
+        } then: { [self, asked = path] file in
+            // A reload may have moved the state folder.
+            guard asked == path else { return read(then: done) }
+            if let file { return take(file, then: done) }
+            readFailure = nil
+            done()
         }
-        if let before = known?.checksum, before != found.checksum { isUnsaved = true }
-        (known, readFailure) = (found, nil)
     }
 
-    /// Returns why the file must not be replaced, or nil.
-    private func take(_ bytes: [UInt8], at path: String) -> String? {
+    private func take(_ file: FileCopy, then done: @escaping () -> Void) {
+        let bytes = try? file.contents()
+        let found = Version(path: path, stamp: file.stamp, checksum: bytes.map { FNV.hash64($0) })
+        let finish = { [self] (obstacle: String?) in
+            if let obstacle {
+                fail(obstacle, isOfReading: true)
+            } else {
+                if let before = known?.checksum, before != found.checksum { isUnsaved = true }
+                (known, readFailure) = (found, nil)
+            }
+            done()
+        }
+        guard !file.isUnreadable else { return finish(file.failure?.description) }
+        guard let bytes, found.checksum != known?.checksum else { return finish(nil) }
+        mergeOrSetAside(bytes, then: finish)
+    }
+
+    /// `done` gets the reason why the file must not be replaced, or nil.
+    private func mergeOrSetAside(_ bytes: [UInt8], then done: @escaping (String?) -> Void) {
         var message: StaticString = "a state file is empty or cut short; what it lacks is lost"
         switch merge(bytes) {
-        case .unusable(let reason): return "\(path) \(reason)"
-        case .blank: return nil
+        case .unusable(let reason): return done("\(path) \(reason)")
+        case .blank: return done(nil)
         case .incomplete(let text): message = text
         case .merged where format.isCut(bytes): break
         case .merged:
@@ -118,20 +145,21 @@ final class StateFile {
                 hasAnnouncedMerge = true
                 folder.log.warn(.server, "found another state file, and merged it") { $0.field("file", path) }
             }
-            return nil
+            return done(nil)
         }
-        if let reason = folder.setAside(bytes, of: format.name, message) { return reason }
-        isUnsaved = true
-        return nil
+        folder.setAside(bytes, of: format.name, message, on: queue) { [self] obstacle in
+            if obstacle == nil { isUnsaved = true }
+            done(obstacle)
+        }
     }
 
     // MARK: Writing
 
-    /// Saves these bytes, unless they are the last ones given.
+    /// Saves these bytes, unless they are the last ones given. `waits`: a start or reload goes on only once the disk has them.
     func keep(_ bytes: [UInt8]?, waits: Bool = false) {
         guard let bytes, bytes != kept else { return }
         kept = bytes
-        if waits { saveNow() } else { save() }
+        if waits, folder.disk.mayWait { saveNow() } else { save() }
     }
 
     /// Saves the contents soon, without making the loop wait. `done` hears whether the disk has them.
@@ -139,10 +167,10 @@ final class StateFile {
         isUnsaved = true
         if let done { waiting.append(done) }
         if folder.isStopped, done != nil { return flush() }
-        if write == nil, !starter.isScheduled { starter.schedule(at: max(nextWrite, folder.loop.now)) }
+        if !isBusy, !starter.isScheduled { starter.schedule(at: max(nextWrite, folder.loop.now)) }
     }
 
-    /// Waits for the disk, so use it only for rare events. Returns why the contents are not saved, or nil.
+    /// Makes the loop wait for the disk, so only a start or reload may use it. Returns why the contents are not saved, or nil.
     @discardableResult
     func saveNow() -> String? {
         isUnsaved = true
@@ -152,30 +180,35 @@ final class StateFile {
 
     /// Waits until the disk has what was to be saved.
     func flush() {
-        endWrite()
-        read()
-        guard isUnsaved else { return }
-        repeat { startWrite(inBackground: false) } while conflicts > 0
+        folder.disk.waiting {
+            queue.finishAll()
+            refresh()
+            guard isUnsaved, !isBusy else { return }
+            repeat { startWrite() } while conflicts > 0
+        }
     }
 
-    private func startWrite(inBackground: Bool) {
+    private func startWrite() {
+        guard !isBusy else { return }
+        isBusy = true
+        read { [self] in writeContents() }
+    }
+
+    private func writeContents() {
         let start = SystemClock.now
-        read()
         starter.cancel()
-        let served = waiting
-        waiting = []
+        let served = exchange(&waiting, with: [])
         guard readFailure == nil, !folder.path().isEmpty, let known, let body = contents() ?? kept else {
             conflicts = 0
+            isBusy = false
             for done in served { done(readFailure == nil) }
             return
         }
         let bytes = format.framing(body)
-        let job = Write { Self.write(bytes, over: known) }
-        (write, isUnsaved) = ((job, served), false)
+        isUnsaved = false
         // In a burst of changes, making the contents takes at most a tenth of the loop's time.
         nextWrite = start + (SystemClock.now - start) * 10
-        let ended = { [weak self] in if self?.write?.job === job { self?.endWrite() } }
-        if !inBackground || (try? job.start(folder.loop, ended: ended)) == nil { endWrite() }
+        queue.run(at: known.path, { Self.write(bytes, over: known) }, then: { [self] in endWrite($0, for: served) })
     }
 
     private static func write(_ bytes: [UInt8], over old: Version) -> Result<Version, SystemError> {
@@ -190,11 +223,10 @@ final class StateFile {
         }
     }
 
-    private func endWrite() {
-        guard let (job, served) = write else { return }
-        write = nil
+    private func endWrite(_ result: Result<Version, SystemError>, for served: [(Bool) -> Void]) {
+        isBusy = false
         let isWanted = isUnsaved
-        switch job.finish() {
+        switch result {
         case .success(let version):
             (known, writeFailure) = (version, nil)
         case .failure(let error) where [ESTALE, ENOENT, EEXIST].contains(error.code) && conflicts < Self.conflictsMax:

@@ -10,13 +10,29 @@ import PikoText
 
 /// All `StateFile`s of a node.
 final class StateFolder {
+    /// What a thread has found in the folder.
+    private struct Survey: Sendable {
+        /// By file name.
+        var stamps: [String: FileStamp] = [:]
+        /// Nil if the folder can't be listed.
+        var losses: [String]?
+        var belongsToOtherUser = false
+    }
+
     let loop: Loop
+    let disk: Disk
     let log: Logger
     let lock: StateLock
     /// The folder of the configuration in effect; empty: none.
     var path: () -> String = { "" }
     /// The node ends or another program takes over, so no write may run in the background.
     private(set) var isStopped = false
+    /// As it was last measured. Nil without a folder.
+    private(set) var space: Result<FolderSpace, SystemError>?
+    /// Whether root runs the server on another user's folder.
+    private var belongsToOtherUser = false
+    private let surveys: DiskQueue
+    private let measurements: DiskQueue
     private var files: [StateFile] = []
     /// The path of each loss's file, and when this run first saw it, in seconds since 1970.
     private var losses: [String: UInt64] = [:]
@@ -24,6 +40,7 @@ final class StateFolder {
     static let lossMark = ".lost-"
     /// Of each file. Beyond that, the file stays as it is and nothing is saved in its place.
     private static let copiesMax = 8
+    private static let isRoot = ProgramEnvironment.userIdentifier == 0
     private static let lossesListedMax = 32
     private static let refreshTimeMax = Duration.milliseconds(20)
 
@@ -33,7 +50,10 @@ final class StateFolder {
     init(_ loop: Loop, log: Logger) {
         self.loop = loop
         self.log = log
-        lock = StateLock(log)
+        disk = Disk(loop)
+        surveys = DiskQueue(disk)
+        measurements = DiskQueue(disk)
+        lock = StateLock(disk, log)
     }
 
     func add(_ file: StateFile) { files.append(file) }
@@ -48,10 +68,58 @@ final class StateFolder {
     /// Finds files that have changed, and repeats the writes that failed. Call it every few seconds.
     func refresh() {
         lock.follow(path())
+        measureSpace()
+        guard surveys.isIdle else { return }
+        let folder = path()
+        let knownLosses = Set(losses.keys)
+        guard !folder.isEmpty else { return follow(Survey(losses: []), knownLosses: knownLosses) }
+        surveys.run(at: folder) { [names = files.map(\.format.name)] in
+            Self.survey(folder, names: names)
+        } then: { [self] survey in
+            if folder == path() { follow(survey, knownLosses: knownLosses) }
+        }
+    }
+
+    /// Set while the folder has not responded for several seconds.
+    var stall: String? { surveys.isStalled ? "\(surveys.path) does not respond; check its disk or mount" : nil }
+
+    /// Updates `space` soon.
+    func measureSpace() {
+        let folder = path()
+        guard !folder.isEmpty else { return space = nil }
+        guard measurements.isIdle else { return }
+        measurements.run(at: folder) {
+            Result { () throws(SystemError) in try FolderSpace(of: folder) }
+        } then: { [self] in
+            space = $0
+        }
+    }
+
+    /// For work that uses `FileAccess.asOwner`. That changes the user of all threads, so the loop has to wait where it takes effect.
+    func runAsOwner<Value: Sendable>(
+        on queue: DiskQueue, at path: String, _ work: @escaping @Sendable () -> Value, then done: @escaping (Value) -> Void
+    ) {
+        guard belongsToOtherUser else { return queue.run(at: path, work, then: done) }
+        queue.finishAll()
+        done(work())
+    }
+
+    private static func survey(_ folder: String, names: [String]) -> Survey {
+        var survey = Survey(losses: lossFiles(in: folder))
+        for name in names { survey.stamps[name] = FileStamp(of: "\(folder)/\(name)") }
+        survey.belongsToOtherUser = isRoot && FileAccess.owner(of: folder) ?? 0 != 0
+        return survey
+    }
+
+    /// `knownLosses`: those from before the survey. It may have missed later ones.
+    private func follow(_ survey: Survey, knownLosses: Set<String>) {
+        belongsToOtherUser = survey.belongsToOtherUser
         let deadline = SystemClock.now + Self.refreshTimeMax
-        for file in files.shuffled() where SystemClock.now < deadline { file.refresh() }
-        let present = lossFiles().prefix(Self.lossesListedMax)
-        losses = losses.filter { present.contains($0.key) }
+        for file in files.shuffled() where SystemClock.now < deadline {
+            if file.needsRefresh(at: survey.stamps[file.format.name]) { file.refresh() }
+        }
+        guard let present = survey.losses?.prefix(Self.lossesListedMax) else { return }
+        for file in knownLosses.subtracting(present) { losses[file] = nil }
         for file in present where losses[file] == nil {
             losses[file] = Self.now
             log.error(.server, "stored state was lost") { $0.field("err", Self.advice(file)) }
@@ -76,30 +144,42 @@ final class StateFolder {
         losses.sorted { $0.key < $1.key }.map { Problem(.stateLost, .warning, since: $0.value, Self.advice($0.key)) }
     }
 
-    private func lossFiles() -> [String] {
-        let folder = path()
-        let names = folder.isEmpty ? [] : (try? FileContents.names(in: folder)) ?? []
-        return names.filter { $0.contains(Self.lossMark) && !$0.hasSuffix(".new") }.map { "\(folder)/\($0)" }
+    /// Nil if the folder can't be listed.
+    private static func lossFiles(in folder: String) -> [String]? {
+        do throws(SystemError) {
+            return try FileContents.names(in: folder).filter { $0.contains(lossMark) && !$0.hasSuffix(".new") }.map { "\(folder)/\($0)" }
+        } catch {
+            return error.isMissingFile ? [] : nil
+        }
     }
 
-    /// Keeps a copy of a file that is about to be replaced, and logs `message`. Returns why it can't, or nil.
-    func setAside(_ bytes: [UInt8], of name: String, _ message: StaticString) -> String? {
-        let file = "\(path())/\(name)"
+    /// Keeps a copy of a file that is about to be replaced, and logs `message`. `done` gets the reason why it can't, or nil.
+    func setAside(_ bytes: [UInt8], of name: String, _ message: StaticString, on queue: DiskQueue, then done: @escaping (String?) -> Void) {
+        let folder = path()
+        let file = "\(folder)/\(name)"
         let copy = file + Self.lossMark + String(FNV.hash64(bytes), radix: 36)
-        guard lossFiles().count(where: { $0.hasPrefix(file + Self.lossMark) && $0 != copy }) < Self.copiesMax else {
-            return "\(file) keeps changing; give each node its own server.state_dir, and remove \(file)\(Self.lossMark)*"
+        queue.run(at: copy) { () -> String? in
+            let others = (Self.lossFiles(in: folder) ?? []).filter { $0.hasPrefix(file + Self.lossMark) && $0 != copy }
+            guard others.count < Self.copiesMax else {
+                return "\(file) keeps changing; give each node its own server.state_dir, and remove \(file)\(Self.lossMark)*"
+            }
+            return SystemError.catching { () throws(SystemError) in try FileContents.replace(copy, with: bytes) }?.description
+        } then: { [self] obstacle in
+            if let obstacle { return done(obstacle) }
+            losses[copy] = Self.now
+            log.error(.server, message) {
+                $0.field("file", file)
+                $0.field("kept_as", copy)
+            }
+            done(nil)
         }
-        do throws(SystemError) {
-            try FileContents.replace(copy, with: bytes)
-        } catch {
-            return error.description
-        }
-        losses[copy] = Self.now
-        log.error(.server, message) {
-            $0.field("file", file)
-            $0.field("kept_as", copy)
-        }
-        return nil
+    }
+
+    /// The same, but the loop waits.
+    func setAside(_ bytes: [UInt8], of name: String, _ message: StaticString) -> String? {
+        var obstacle: String?
+        disk.waiting { setAside(bytes, of: name, message, on: DiskQueue(disk)) { obstacle = $0 } }
+        return obstacle
     }
 
     private static func advice(_ file: String) -> String {

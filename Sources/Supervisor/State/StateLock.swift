@@ -10,7 +10,8 @@ import PikoTelemetry
 /// This server's lock on its state folder. A server also runs on a folder that can't be locked.
 final class StateLock {
     private let log: Logger
-    private var lock: FileLock?
+    private let queue: DiskQueue
+    private var lock: HeldLock?
     /// The file that is locked, or that can't be locked by anyone.
     private var file: FileStamp?
     private var hasReportedConflict = false
@@ -18,12 +19,18 @@ final class StateLock {
     /// The previous server may just be exiting.
     private static let startWait = Duration.seconds(2)
 
-    init(_ log: Logger) { self.log = log }
+    init(_ disk: Disk, _ log: Logger) {
+        queue = DiskQueue(disk)
+        self.log = log
+    }
 
     /// For a start.
     func acquire(_ folder: String, _ loop: Loop) throws(StartError) {
         let deadline = loop.now + Self.startWait
-        while !take(folder) {
+        while true {
+            var isTaken = false
+            queue.disk.waiting { take(folder) { isTaken = $0 } }
+            if isTaken { return }
             guard loop.now < deadline else { throw StartError(Self.conflict(folder).description) }
             loop.runTurn(until: loop.now + .milliseconds(100))
         }
@@ -31,11 +38,13 @@ final class StateLock {
 
     /// For a running server. Its folder changes with a reload, and with a volume that is mounted late.
     func follow(_ folder: String) {
-        let hasConflict = !take(folder)
-        if hasConflict, !hasReportedConflict {
-            log.error(.server, "two servers use one state folder") { $0.field("err", Self.conflict(folder).message) }
+        guard queue.isIdle else { return }
+        take(folder) { [self] isTaken in
+            if !isTaken, !hasReportedConflict {
+                log.error(.server, "two servers use one state folder") { $0.field("err", Self.conflict(folder).message) }
+            }
+            hasReportedConflict = !isTaken
         }
-        hasReportedConflict = hasConflict
     }
 
     /// Throws if a reload would move this server into the folder of another one.
@@ -44,26 +53,37 @@ final class StateLock {
         if case .success(nil) = Result(catching: { try FileLock(path(in: folder)) }) { throw conflict(folder) }
     }
 
-    /// False only if another server has the lock.
-    private func take(_ folder: String) -> Bool {
+    /// `done` gets false only if another server has the lock.
+    private func take(_ folder: String, then done: @escaping (Bool) -> Void) {
+        if folder.isEmpty, file == nil { return done(true) }
         let path = Self.path(in: folder)
-        if let file, file == FileStamp(of: path) { return true }
-        lock = nil
-        file = nil
-        if folder.isEmpty { return true }
-        do throws(SystemError) {
-            lock = try FileLock(path)
-            if lock == nil { return false }
-        } catch {
-            // The state files report a folder that is missing or read-only.
-            if FileStamp(of: path) == nil { return true }
-            log.warn(.server, "cannot lock the state folder") {
-                $0.field("err", error.description)
-                $0.field("hint", "make sure that no second server uses it")
-            }
+        queue.run(at: folder) {
+            FileStamp(of: path)
+        } then: { [self] stamp in
+            if let file, file == stamp { return done(true) }
+            lock = nil
+            file = nil
+            if folder.isEmpty { return done(true) }
+            HeldLock.take(path, on: queue) { [self] in keep($0, at: path, then: done) }
         }
-        file = FileStamp(of: path)
-        return true
+    }
+
+    private func keep(_ attempt: Result<HeldLock?, SystemError>, at path: String, then done: @escaping (Bool) -> Void) {
+        if case .success(nil) = attempt { return done(false) }
+        lock = try? attempt.get()
+        queue.run(at: path) {
+            FileStamp(of: path)
+        } then: { [self, failure = attempt.failure] stamp in
+            file = stamp
+            // The state files report a folder that is missing or read-only.
+            if let failure, stamp != nil {
+                log.warn(.server, "cannot lock the state folder") {
+                    $0.field("err", failure.description)
+                    $0.field("hint", "make sure that no second server uses it")
+                }
+            }
+            done(true)
+        }
     }
 
     private static func path(in folder: String) -> String { "\(folder)/server.lock" }

@@ -10,8 +10,8 @@ import PikoServerSettings
 import PikoTelemetry
 import PikoText
 
-/// The files of the folder, as they were when they were read.
-struct TenantFolder {
+/// The files of the folder, as they were when they were read. It holds only values, so a thread can refresh a copy.
+struct TenantFolder: @unchecked Sendable {
     private struct Entry {
         var stamp: FileStamp?
         /// The newest version that is valid by itself.
@@ -47,15 +47,14 @@ struct TenantFolder {
     private var firstRecord: [UInt8]?
     /// The owners of names, for the next start.
     private(set) var record: [UInt8]?
-    /// The files that an interrupted `refresh` has not looked at.
-    private var remaining: ArraySlice<String> = []
+    /// Of the files with claims and users, at the last `refresh`.
+    private var stateStamps: [FileStamp?] = []
     private static let home = HomeFolder(ProgramEnvironment.variables)
 
     /// The key of the mistakes in tenants' files.
     static let key = "upstream.tenants_dir"
 
-    /// Whether the last `refresh` ran out of time.
-    var isInterrupted: Bool { !remaining.isEmpty }
+    var keySetPaths: [String] { entries.values.compactMap(\.tenant).flatMap { [$0.auth, $0.proxyAuth] }.compactMap(\.jwks.filePath) }
 
     /// The names of the files that have had an error since the start, and so have no last good version.
     var reserved: TenantFileLedger { (owners ?? TenantFileLedger()).keeping(Set(entries.filter { $0.value.tenant == nil }.keys)) }
@@ -97,22 +96,19 @@ struct TenantFolder {
     }
 
     /// Reads what has changed since the last call. Returns whether anything has. `environment`: values for variables, or nil.
-    /// With a deadline, it continues an interrupted call, and stops after the file at which the deadline passes.
-    mutating func refresh(_ folder: String, environment: [String: String]?, _ config: ServerConfig, until deadline: Instant = .never)
+    mutating func refresh(_ folder: String, environment: [String: String]?, _ config: ServerConfig, _ progress: DiskQueue.Progress? = nil)
         -> Bool
     {
-        var hasChanged = (deadline == .never || !isInterrupted) && list(folder)
-        if let heldStamps, heldStamps != OwnerFiles(folder: config.stateFolder).stamps { hasChanged = true }
-        while let name = remaining.popFirst() {
-            if refresh(name, in: folder, environment, config) { hasChanged = true }
-            if SystemClock.now >= deadline { break }
-        }
-        return hasChanged
+        let hasChanged = refreshFiles(in: folder, environment, config)
+        progress?.reach(config.stateFolder)
+        if owners == nil, !entries.isEmpty { firstRecord = StateFile.peek(.tenantNames, config) }
+        guard let heldStamps else { return hasChanged }
+        stateStamps = OwnerFiles(folder: config.stateFolder).stamps
+        return hasChanged || heldStamps != stateStamps
     }
 
-    /// Finds the files to look at, and forgets those that are gone. Returns whether that changed anything.
-    private mutating func list(_ folder: String) -> Bool {
-        remaining = []
+    /// Reads the files that have changed, and forgets those that are gone. Returns whether that changed anything.
+    private mutating func refreshFiles(in folder: String, _ environment: [String: String]?, _ config: ServerConfig) -> Bool {
         guard !folder.isEmpty else {
             defer { self = TenantFolder() }
             return !entries.isEmpty
@@ -136,7 +132,7 @@ struct TenantFolder {
             if let other = ["\(id).yaml", "\(id).yml"].first(where: known.contains), entries[other] == nil { entries[other] = gone }
             hasChanged = true
         }
-        remaining = names[...]
+        for name in names where refresh(name, in: folder, environment, config) { hasChanged = true }
         return hasChanged
     }
 
@@ -152,7 +148,7 @@ struct TenantFolder {
         }
         if before.stamp == stamp, stamp != nil {
             // An error may be mended elsewhere, for example in a key file.
-            guard before.problem != nil, before.isProxyGuarded != config.isProxyGuarded || before.files.haveChanged else { return false }
+            guard before.problem != nil, before.isProxyGuarded != config.isProxyGuarded || before.files.haveChanged() else { return false }
         }
         var entry = before
         entry.stamp = stamp
@@ -190,8 +186,9 @@ struct TenantFolder {
     }
 
     /// The configuration with the folder's tenants. Tenants in effect come first, so that a new one can't take a name or a domain from them. A
-    /// changed tenant that contradicts another one keeps its last good version.
-    mutating func adding(to config: ServerConfig) -> ServerConfig {
+    /// changed tenant that contradicts another one keeps its last good version. `current`: the running node's users and claims; without
+    /// it, they are read from the state folder.
+    mutating func adding(to config: ServerConfig, current: (() -> StoredOwners)? = nil) -> ServerConfig {
         var whole = TenantSet(config)
         conflicts = []
         let names = entries.keys.sorted()
@@ -207,14 +204,13 @@ struct TenantFolder {
         let (state, recorded, valid) = (
             OwnerFiles(folder: config.stateFolder), owners ?? TenantFileLedger(), entries.values.compactMap(\.tenant)
         )
-        let stamps = state.stamps
-        lazy var held = state.owners.heldNames(tenants: valid + config.upstream.tenants, recorded: recorded, config)
+        lazy var held = (current?() ?? state.owners).heldNames(tenants: valid + config.upstream.tenants, recorded: recorded, config)
         heldStamps = nil
         for name in names {
             guard let entry = entries[name], var tenant = entry.tenant, tenant != entry.accepted else { continue }
             for objection in recorded.withhold({ held }, from: &tenant, in: name, config) {
                 conflicts.append(Problem(tenant: tenant.id, text: "\(path(name)): \(objection)"))
-                heldStamps = stamps
+                heldStamps = stateStamps
             }
             let (added, problem) = whole.add(tenant, path(name), refused: refusals[name] ?? [])
             if let problem { conflicts.append(Problem(tenant: tenant.id, text: problem)) }
@@ -236,10 +232,7 @@ struct TenantFolder {
     /// The names that each file claims and can't have.
     private mutating func judgeClaims(_ config: ServerConfig) -> [String: [TenantFileLedger.Refusal]] {
         // An empty folder may be a volume that comes late. It must not erase the record.
-        if owners == nil, !entries.isEmpty {
-            firstRecord = StateFile.peek(.tenantNames, config)
-            owners = TenantFileLedger(record: firstRecord ?? [])
-        }
+        if owners == nil, !entries.isEmpty { owners = TenantFileLedger(record: firstRecord ?? []) }
         grantAccepted()
         let broken = entries.filter { $0.value.tenant == nil }.mapValues(\.words)
         let claims = entries.compactMapValues(\.tenant)

@@ -1,7 +1,9 @@
 // Watches `upstream.tenants_dir` and the tenants' records, and applies changes to the running workers.
 
+import PikoAuthentication
 import PikoBase
 import PikoConfig
+import PikoGossip
 import PikoOwners
 import PikoReactor
 import PikoRecords
@@ -15,7 +17,17 @@ final class TenantStore: NodeFeature {
     private let keySets: KeySets
     private let configurator: WorkerConfigurator
     private let oldNodes: OldNodes
-    private var folder = TenantFolder()
+    private var folder = TenantFolder() { didSet { isReadingOutdated = true } }
+    private let reader: DiskQueue
+    /// Whether `folder` has changed since the thread got its copy.
+    private var isReadingOutdated = false
+    /// The path that `folder` was read from. It is not the configured one right after an upgrade or a failed reload.
+    private var readPath = ""
+    /// The key sets that were read with the folder's changes.
+    private var keySetFiles = FileSnapshot()
+    /// The owners of names as the state folder had them.
+    private var storedNames: [UInt8]?
+    var leases: () -> [Lease] = { [] }
     private let record: StateFile
     /// Whether the folder has changes that the workers don't have yet.
     private var hasChanges = false
@@ -40,10 +52,7 @@ final class TenantStore: NodeFeature {
     private var reportedProblems: [TenantFolder.Problem] = []
     private(set) var isUpdating = false
     private var postponed: [() -> Void] = []
-    private lazy var continuation = CallbackTimer(parts.loop) { [unowned self] in refresh() }
-
-    /// The supervisor accepts no client while it reads files, so it pauses after this time.
-    private static let readingTimeMax = Duration.milliseconds(5)
+    private lazy var continuation = CallbackTimer(parts.loop) { [unowned self] in applyChanges() }
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, oldNodes: OldNodes, usage: UsageFile)
     {
@@ -54,9 +63,12 @@ final class TenantStore: NodeFeature {
         self.lifecycle = lifecycle
         self.keySets = keySets
         self.configurator = configurator
+        reader = DiskQueue(parts.disk)
+        storedNames = StateFile.peek(.tenantNames, lifecycle.setup.config)
         record = StateFile(.tenantNames, in: parts.state)
         record.contents = { [unowned self] in folder.record }
         record.merge = { [unowned self] stored in
+            storedNames = stored
             let before: [UInt8]? = folder.record
             // Version 0.3.0 leaves an empty file when no tenant is in effect.
             if stored.isEmpty, before?.isEmpty != false { return .blank }
@@ -65,9 +77,13 @@ final class TenantStore: NodeFeature {
         }
     }
 
+    /// Which file owns each name, as a `TenantFileLedger` records it.
+    var recordedNames: [UInt8]? { folder.record ?? storedNames }
+
     /// Takes the folder as it was read when the node started, and adds the records before any worker runs.
     func adopt(_ folder: TenantFolder) {
         self.folder = folder
+        readPath = lifecycle.setup.config.upstream.tenantsFolder
         stored.reserved = folder.reserved
         record.keep(folder.record, waits: true)
         let withFiles = TenantKeyHistory.suspendingOutdated(lifecycle.setup.config, in: parts.records.map)
@@ -181,7 +197,7 @@ final class TenantStore: NodeFeature {
     /// Calls `body` when this node's workers have the current records. It does not wait for a reload or an upgrade.
     func whenApplied(_ body: @escaping () -> Void) {
         let step = { [unowned self] in
-            if hasRecordChanges { refresh() }
+            if hasRecordChanges { applyChanges() }
             if isUpdating { afterUpdate(body) } else { body() }
         }
         if isUpdating { afterUpdate(step) } else { step() }
@@ -212,35 +228,65 @@ final class TenantStore: NodeFeature {
         return stored.adding(to: withFiles)
     }
 
-    private func addingFiles(to config: ServerConfig) -> ServerConfig {
-        let whole = folder.adding(to: config)
+    private func addingFiles(to config: ServerConfig, current: (() -> StoredOwners)? = nil) -> ServerConfig {
+        let whole = folder.adding(to: config, current: current)
         stored.reserved = folder.reserved
         return TenantKeyHistory.suspendingOutdated(whole, in: parts.records.map)
     }
 
-    /// Reads changed files of tenants.
-    private func refreshFolder(_ config: ServerConfig, until deadline: Instant = .never) {
-        let environment = parts.invocation.expandsEnvironment ? ProgramEnvironment.variables : nil
-        if folder.refresh(config.upstream.tenantsFolder, environment: environment, config, until: deadline) { hasChanges = true }
+    private var environment: [String: String]? { parts.invocation.expandsEnvironment ? ProgramEnvironment.variables : nil }
+
+    /// Reads changed files of tenants, while the loop waits.
+    private func refreshFolder(_ config: ServerConfig) {
+        readPath = config.upstream.tenantsFolder
+        keySetFiles = FileSnapshot()
+        if folder.refresh(config.upstream.tenantsFolder, environment: environment, config) { hasChanges = true }
     }
 
-    /// Looks at the folder, and applies what has changed. Runs every few seconds.
+    /// A reload may have read another folder than that of the running configuration.
+    private var mayReadFolder: Bool { (lifecycle.change.isNone || isUpdating) && !lifecycle.isFrozen }
+
+    /// Has a thread look at the folder, and applies what has changed. Runs every few seconds.
     func refresh() {
+        let config = lifecycle.setup.config
+        let path = config.upstream.tenantsFolder
+        guard mayReadFolder, reader.isIdle else { return }
+        guard !path.isEmpty else { return applyChanges() }
+        isReadingOutdated = false
+        reader.run(from: path) { [folder, environment] progress -> (folder: TenantFolder, hasChanged: Bool, keySets: FileSnapshot) in
+            var fresh = folder
+            let hasChanged = fresh.refresh(path, environment: environment, config, progress)
+            let keySets = FileSnapshot(reading: hasChanged ? fresh.keySetPaths : [], bytesMax: KeyDocument.bytesMax, progress)
+            return (fresh, hasChanged, keySets)
+        } then: { [unowned self] found in
+            guard !isReadingOutdated, mayReadFolder else { return refresh() }
+            // Files that changed together take effect together: a domain may have moved from one to another.
+            folder = found.folder
+            readPath = path
+            if found.hasChanged {
+                hasChanges = true
+                keySetFiles = found.keySets
+            }
+            if isUpdating { afterUpdate { [unowned self] in continuation.schedule(after: .zero) } } else { applyChanges() }
+        }
+    }
+
+    private func applyChanges() {
         let mayApply = hasRecordChanges ? lifecycle.machine.mayChangeTenants : lifecycle.machine.mayReload
         guard lifecycle.change.isNone, mayApply, !lifecycle.isFrozen else {
             if hasRecordChanges, !lifecycle.isFrozen { continuation.schedule(after: .milliseconds(20)) }
             return
         }
         defer { record.keep(folder.record) }
-        refreshFolder(lifecycle.setup.config, until: SystemClock.now + Self.readingTimeMax)
-        // Files that changed together take effect together: a domain may have moved from one to another.
-        if folder.isInterrupted { return continuation.schedule(after: .milliseconds(1)) }
+        let running = lifecycle.setup.config
+        if readPath != running.upstream.tenantsFolder { refreshFolder(running) }
+        let files = exchange(&keySetFiles, with: FileSnapshot())
         guard hasChanges || hasRecordChanges else { return }
         let whole: TenantSet
         if exchange(&hasKeyChanges, with: false) || hasChanges {
             var base = lifecycle.setup.config
             base.upstream.tenants.removeAll { $0.isFromFile || $0.source == .record }
-            let withFiles = addingFiles(to: base)
+            let withFiles = addingFiles(to: base) { [self] in StoredOwners(parts.records.map, leases: leases(), now: StateFolder.now) }
             whole = TenantSet(stored.adding(to: withFiles))
         } else {
             whole = resolve(&stored)
@@ -260,7 +306,8 @@ final class TenantStore: NodeFeature {
         keySets.want(lifecycle.setup.config, new)
         keySets.whenTried { [unowned self, new] in
             guard lifecycle.machine.mayChangeTenants, !lifecycle.isFrozen else { return endUpdate() }
-            let next = GenerationSetup(new, after: lifecycle.setup) { _ in true }.with(credentials: lifecycle.setup.credentials)
+            let next = GenerationSetup(new, after: lifecycle.setup, keySets: files) { _ in true }
+                .with(credentials: lifecycle.setup.credentials)
             if !isHeldBack { next.owners = whole.owners }
             isInStep = !isHeldBack
             apply(next)

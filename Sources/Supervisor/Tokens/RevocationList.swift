@@ -11,7 +11,7 @@ import PikoTelemetry
 
 /// The list in effect.
 struct RevocationList {
-    private var path: String
+    fileprivate let path: String
     private var entries: [Revocation]
     private var tokens: [RevokedToken]
     /// What the cluster's records revoke.
@@ -90,15 +90,15 @@ struct RevocationList {
         return added.contains { recorded[$0] == nil }
     }
 
-    /// Reads the file if it has changed. Returns whether the workers need the new list.
-    mutating func refresh(_ log: Logger) -> Bool {
-        let now = FileStamp(of: path)
+    /// Takes a new version of the file. Returns whether the workers need the new list.
+    mutating func take(_ file: FileCopy, _ log: Logger) -> Bool {
+        let now = file.stamp
         if now == stamp, now != nil { return false }
         stamp = nil
         do throws(ConfigError) {
             let bytes: [UInt8]
             do throws(SystemError) {
-                bytes = try FileContents.readFile(path, bytesMax: RevocationFile.bytesMax)
+                bytes = try file.contents()
             } catch {
                 throw ConfigError("\(error)")
             }
@@ -143,10 +143,16 @@ final class RevocationWatcher {
     private let copy: StateFile
     private(set) var list: RevocationList
     private var timer: CallbackTimer?
+    private let disk: Disk
+    private var watch: FileWatch
+    /// Until then, the supervisor itself is adding lines to the file, and `fileGrew` is about to spare it the parsing.
+    private var growsUntil = Instant(nanoseconds: 0)
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable) {
         loop = parts.loop
         log = parts.log
+        disk = parts.disk
+        watch = FileWatch(disk, bytesMax: RevocationFile.bytesMax)
         copy = StateFile(.revocations, in: parts.state)
         self.lifecycle = lifecycle
         self.processes = processes
@@ -157,11 +163,27 @@ final class RevocationWatcher {
     func start() {
         guard list.isUsed else { return timer = nil }
         timer = CallbackTimer(loop) { [unowned self] in
-            if !lifecycle.isFrozen, list.refresh(log) || list.isUntold { tellWorkers() }
-            copy.keep(list.copy)
+            publish()
+            if loop.now >= growsUntil { look(then: publish) }
             timer?.schedule(after: RevocationList.refreshEvery)
         }
+        // Right after an upgrade, the file has not been read yet.
+        if disk.mayWait { look {} }
         timer?.schedule(after: .zero)
+    }
+
+    private func look(then changed: @escaping () -> Void) {
+        guard list.isUsed else { return }
+        watch.look(at: [list.path]) { [unowned self] snapshot in
+            if let file = snapshot.files[list.path], list.take(file, log) { list.isUntold = true }
+            changed()
+        }
+    }
+
+    private func publish() {
+        guard !lifecycle.isFrozen else { return }
+        if list.isUntold { tellWorkers() }
+        copy.keep(list.copy)
     }
 
     func stop() { timer?.cancel() }
@@ -176,23 +198,35 @@ final class RevocationWatcher {
     }
 
     /// Takes the list that a reload has just read.
-    func take(_ config: ServerConfig) { list.take(config) }
+    func take(_ config: ServerConfig) {
+        list.take(config)
+        watch.reset()
+    }
 
     /// Takes revocations that have been added to the records, or withdrawn.
     func record(_ entries: Set<Revocation>, isRevoked: (Revocation) -> Bool) {
         if entries.isEmpty { return }
         for entry in entries { list.recorded[entry] = isRevoked(entry) ? RevokedToken.all(for: entry) : nil }
         // Right after an upgrade, the file has not been read yet.
-        let hasOtherFile = list.isUsed && list.refresh(log)
+        if disk.mayWait { look {} }
+        // A withdrawal often comes from a change of the file.
+        if !entries.allSatisfy(isRevoked) { look(then: publish) }
         let links = processes.workers.map(\.link).filter(\.hasGreeted)
         let takeAdditions = links.allSatisfy { $0.features.contains(ControlFeatures(field: .guards)) }
-        guard takeAdditions, !hasOtherFile, !list.isUntold, entries.allSatisfy(isRevoked) else { return tellWorkers() }
+        guard takeAdditions, !list.isUntold, entries.allSatisfy(isRevoked) else { return tellWorkers() }
         FeatureUpdate.users(entries.flatMap { list.recorded[$0] ?? [] }.map { UserUpdate.revoked($0).text }).send(to: links)
+    }
+
+    /// `old`: the version that gets more lines. If the list is of another one, the file has to be parsed anyway.
+    func fileWillGrow(from old: FileStamp?) {
+        if list.stamp == old { growsUntil = loop.now + RevocationList.refreshEvery }
     }
 
     /// The supervisor has only added copies of records to the file, so it need not parse it again.
     func fileGrew(from old: FileStamp?, to new: FileStamp?, bytes: [UInt8]) {
+        growsUntil = loop.now
         guard list.stamp == old, list.problem == nil else { return }
+        watch.reset(to: WatchedFiles(known: [(list.path, new)]))
         list.stamp = new
         list.copy = bytes
     }
@@ -201,6 +235,8 @@ final class RevocationWatcher {
     func follow(_ config: ServerConfig) {
         if list.isOf(config) { return }
         list = RevocationList(config, recorded: list.recorded)
+        // The former file may be on a mount that hangs.
+        exchange(&watch, with: FileWatch(disk, bytesMax: RevocationFile.bytesMax)).reset()
         tellWorkers()
         start()
     }

@@ -9,9 +9,12 @@ final class TokenKeyWatcher {
     private let lifecycle: Lifecycle
     private let processes: ProcessTable
     private let keySets: KeySets
+    /// A tenant's hung file must not hold up the server's own keys.
+    private let queues: (ports: DiskQueue, tenants: DiskQueue)
     var keysChanged: () -> Void = {}
 
-    init(log: Logger, lifecycle: Lifecycle, processes: ProcessTable, keySets: KeySets) {
+    init(_ disk: Disk, log: Logger, lifecycle: Lifecycle, processes: ProcessTable, keySets: KeySets) {
+        queues = (DiskQueue(disk), DiskQueue(disk))
         self.log = log
         self.lifecycle = lifecycle
         self.processes = processes
@@ -32,7 +35,27 @@ final class TokenKeyWatcher {
     /// Reads the key files again and sends changed keys to the workers.
     func refresh() {
         keySets.tick()
-        let changes = lifecycle.setup.tokenKeys.refresh(log, keySets)
+        send(lifecycle.setup.tokenKeys.fetchedChanges(keySets))
+        readFiles(ofTenants: false)
+        readFiles(ofTenants: true)
+    }
+
+    private func readFiles(ofTenants: Bool) {
+        let queue = ofTenants ? queues.tenants : queues.ports
+        queue.finishIfPermitted()
+        let keyring = lifecycle.setup.tokenKeys
+        let files = keyring.files(ofTenants: ofTenants)
+        guard queue.isIdle, !files.isEmpty else { return }
+        queue.run(from: "") { progress in
+            files.compactMap { $0.reread(progress) }
+        } then: { [unowned self] changed in
+            guard !changed.isEmpty, !lifecycle.isFrozen else { return }
+            guard keyring === lifecycle.setup.tokenKeys else { return readFiles(ofTenants: ofTenants) }
+            send(keyring.take(changed, log, keySets))
+        }
+    }
+
+    private func send(_ changes: [ControlMessage]) {
         for process in processes.workers where process.isLinked && hears(process) {
             for message in changes { process.link.send(message) }
         }

@@ -23,10 +23,24 @@ final class TokenKeyring {
         var bytes: [UInt8]
     }
 
+    /// The key files of one port, for a thread to look at.
+    struct Files: Sendable {
+        fileprivate let place: Int
+        fileprivate let paths: [String]
+        fileprivate var known: WatchedFiles
+        fileprivate var snapshot = FileSnapshot()
+
+        /// Nil if none has changed.
+        func reread(_ progress: DiskQueue.Progress) -> Files? {
+            let news = known.reread(paths, bytesMax: max(KeyDocument.bytesMax, SecretFile.bytesMax), progress)
+            return news.map { Files(place: place, paths: paths, known: $0.known, snapshot: $0.snapshot) }
+        }
+    }
+
     private final class Port {
         let port: TokenPort
         @CopyOnWrite private(set) var auth: AuthConfig
-        let hasFiles: Bool
+        let filePaths: [String]
         let isFetched: Bool
         var sources: [Source] = []
         /// The settings with the present text of their key files, if that has changed.
@@ -40,7 +54,7 @@ final class TokenKeyring {
         init(_ port: TokenPort, _ auth: CopyOnWrite<AuthConfig>) {
             self.port = port
             _auth = auth
-            hasFiles = Self.hasFiles(auth.wrappedValue)
+            filePaths = Self.filePaths(auth.wrappedValue)
             isFetched = auth.wrappedValue.jwks.httpURL != nil
         }
 
@@ -58,9 +72,11 @@ final class TokenKeyring {
 
         var path: String { port.path }
 
-        private static func hasFiles(_ auth: AuthConfig) -> Bool {
-            !auth.hmacSecretKeyFile.isEmpty || !auth.rsaPublicKeyFile.isEmpty || !auth.ecdsaPublicKeyFile.isEmpty
-                || auth.jwks.filePath != nil || !auth.extraSecretFiles.isEmpty
+        var hasFiles: Bool { !filePaths.isEmpty }
+
+        private static func filePaths(_ auth: AuthConfig) -> [String] {
+            let single = [auth.hmacSecretKeyFile, auth.rsaPublicKeyFile, auth.ecdsaPublicKeyFile, auth.jwks.filePath ?? ""]
+            return single.filter { !$0.isEmpty } + auth.extraSecretFiles
         }
     }
 
@@ -68,7 +84,10 @@ final class TokenKeyring {
 
     /// The keys of the configuration, whose files were read; a key set's is read here. `known`: the current keyring. Where `isKnown` is true and
     /// the settings are the same, its keys are newer than the text in the configuration: files may have changed since.
-    init(_ config: ServerConfig, after known: TokenKeyring? = nil, where isKnown: (TokenPort) -> Bool = { _ in false }) {
+    init(
+        _ config: ServerConfig, after known: TokenKeyring? = nil, keySets: FileSnapshot = FileSnapshot(),
+        where isKnown: (TokenPort) -> Bool = { _ in false }
+    ) {
         func stays(_ old: Port, _ new: (port: TokenPort, auth: CopyOnWrite<AuthConfig>)) -> Bool {
             old.port == new.port && old.$auth == new.auth && (old.problem == nil || !old.sources.isEmpty) && isKnown(new.port)
         }
@@ -84,12 +103,10 @@ final class TokenKeyring {
         ports = all[..<old.startIndex].map(\.kept) + middle + all[old.endIndex...].map(\.kept)
         for port in fresh {
             do throws(ConfigError) {
-                port.sources = try Self.sources(port, port.auth, log: nil)
+                port.sources = try Self.sources(port, port.auth, keySets, log: nil)
             } catch {
                 port.problem = error.description
             }
-            // The key files were read with the configuration, and may have changed since.
-            port.files = WatchedFiles()
         }
     }
 
@@ -129,15 +146,30 @@ final class TokenKeyring {
         ports.first { $0.port == port && $0.isFetched }?.auth.jwks.endpoint
     }
 
-    /// Reads the files again; what workers are to be told.
-    func refresh(_ log: Logger, _ keySets: KeySets) -> [ControlMessage] {
+    /// The messages about fetched key sets that have changed.
+    func fetchedChanges(_ keySets: KeySets) -> [ControlMessage] {
         var messages: [ControlMessage] = []
         for port in ports where port.isFetched {
             let documents = keySets.documents(port.auth.jwks.endpoint)
             if documents != port.toldDocuments { messages += Self.messages(port, keySets) }
         }
-        for port in ports where port.hasFiles && port.files.haveChanged {
-            port.files = WatchedFiles()
+        return messages
+    }
+
+    /// The key files of the tenants, or those of the server's own ports.
+    func files(ofTenants: Bool) -> [Files] {
+        ports.enumerated().compactMap { place, port in
+            guard port.hasFiles, port.port.tenant.isEmpty != ofTenants else { return nil }
+            return Files(place: place, paths: port.filePaths, known: port.files)
+        }
+    }
+
+    /// Takes this keyring's files after they were read again. Returns the messages for the workers.
+    func take(_ changed: [Files], _ log: Logger, _ keySets: KeySets) -> [ControlMessage] {
+        var messages: [ControlMessage] = []
+        for files in changed {
+            let port = ports[files.place]
+            port.files = files.known
             var fresh = port.auth
             if !fresh.hmacSecretKeyFile.isEmpty { fresh.hmacSecretKey = "" }
             if !fresh.extraSecretFiles.isEmpty { fresh.extraSecrets = [] }
@@ -145,16 +177,16 @@ final class TokenKeyring {
             if !fresh.ecdsaPublicKeyFile.isEmpty { fresh.ecdsaPublicKey = "" }
             do throws(ConfigError) {
                 try fresh.readFiles(port.path) { (path: String, bytesMax: Int) throws(SystemError) in
-                    try port.files.read(path, bytesMax: bytesMax)
+                    try files.snapshot.read(path, bytesMax: bytesMax)
                 }
                 let texts = fresh.keys(port.path).map { Array($0.text.utf8) }
                 if port.problem == nil, fresh.jwks.filePath == nil, texts == port.sources.map(\.bytes) { continue }
-                let sources = try Self.sources(port, fresh, log: nil)
+                let sources = try Self.sources(port, fresh, files.snapshot, log: nil)
                 if port.problem != nil { log.info(.server, "the keys for tokens can be read again") { $0.field("port", port.path) } }
                 port.problem = nil
                 guard sources != port.sources else { continue }
                 // Once more, to say what is left out of it.
-                port.sources = try Self.sources(port, fresh, log: log)
+                port.sources = try Self.sources(port, fresh, files.snapshot, log: log)
                 port.rotated = CopyOnWrite(wrappedValue: fresh)
                 log.info(.server, "the keys for tokens have changed") { $0.field("port", port.path) }
                 messages += Self.messages(port, keySets)
@@ -171,7 +203,7 @@ final class TokenKeyring {
     }
 
     /// The keys of a port, each found to be one.
-    private static func sources(_ port: Port, _ auth: AuthConfig, log: Logger?) throws(ConfigError) -> [Source] {
+    private static func sources(_ port: Port, _ auth: AuthConfig, _ files: FileSnapshot, log: Logger?) throws(ConfigError) -> [Source] {
         var sources: [Source] = []
         var keys = TokenKeys()
         for key in auth.keys(port.path) {
@@ -195,7 +227,7 @@ final class TokenKeyring {
         guard let path = auth.jwks.filePath else { return sources }
         let bytes: [UInt8]
         do throws(SystemError) {
-            bytes = try port.files.read(path, bytesMax: KeyDocument.bytesMax)
+            bytes = try files.read(path, bytesMax: KeyDocument.bytesMax)
         } catch {
             throw ConfigError("\(port.path).jwks.endpoint: \(error)")
         }

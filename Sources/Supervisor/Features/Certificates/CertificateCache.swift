@@ -58,8 +58,7 @@ final class CertificateCache {
         }
         schedule.retry()
         for name in schedule.names.keys { published[name] = status(of: name) }
-        try? storage.prepare()
-        storage.readLedger()
+        storage.open()
     }
 
     /// Returns whether that is news.
@@ -108,7 +107,7 @@ final class CertificateCache {
 
     // MARK: Files
 
-    /// Takes over what another node may have written. A missing or damaged file never replaces a certificate in memory.
+    /// Takes over what the storage has last fetched. A missing or damaged file never replaces a certificate in memory.
     func reload(_ name: String) {
         guard !unsaved.contains(name) else { return }
         if let stored = storage.certificate(name), stored.life != schedule[name].life, stored.isUsable { install(stored, of: name) }
@@ -140,23 +139,47 @@ final class CertificateCache {
     }
 
     /// Writes the record, and the certificate if it is new. After a failure, the copy in memory stays in use.
-    func save(_ name: String, withCertificate: Bool = false) throws(SystemError) {
-        if withCertificate { unsaved.insert(name) }
-        if unsaved.contains(name), let certificate = certificates[name] { try storage.save(certificate, of: name) }
-        unsaved.remove(name)
-        try storage.save(schedule[name].record, of: name)
+    func save(_ name: String, then done: @escaping (SystemError?) -> Void) {
+        save(schedule[name].record, nil, of: name, then: done)
+    }
+
+    func save(_ record: CertificateRecord, _ certificate: StoredCertificate?, of name: String, then done: @escaping (SystemError?) -> Void)
+    {
+        storage.mirror.changing {
+            if let certificate = certificate ?? (unsaved.contains(name) ? certificates[name] : nil) { storage.save(certificate, of: name) }
+        } then: { [self] failure in
+            if let failure {
+                unsaved.insert(name)
+                return done(failure)
+            }
+            unsaved.remove(name)
+            storage.mirror.changing({ storage.save(record, of: name) }, then: done)
+        }
     }
 
     /// Goes on with a slow walk over all names. It finds damaged certificates and those whose note this node has missed, and it repeats
-    /// updates that a worker may have lost for want of descriptors. Returns whether a certificate has changed.
-    func sweep(now: Instant) -> Bool {
-        if unswept.isEmpty, now >= nextSweep {
-            (unswept, nextSweep) = (Array(storage.namesOfFiles().union(schedule.names.keys)), now + .seconds(60))
+    /// updates that a worker may have lost for want of descriptors.
+    func sweep(now: Instant, ifChanged changed: @escaping () -> Void) {
+        guard unswept.isEmpty else {
+            let names = Array(unswept.suffix(100))
+            return storage.mirror.fetch(storage.paths(of: names), trustsStamps: true) { [self] in if sweep(count: names.count) { changed() }
+            }
         }
+        guard now >= nextSweep else { return }
+        nextSweep = now + .seconds(60)
+        storage.list { [self] in
+            unswept = Array(storage.namesOfFiles.union(schedule.names.keys))
+            sweep(now: now, ifChanged: changed)
+        }
+    }
+
+    /// Checks the names whose files were just fetched. Returns whether a certificate has changed.
+    private func sweep(count: Int) -> Bool {
+        let unfetched = unswept.count - count
         var (swept, hasChanged): ([String], Bool) = ([], false)
         // OpenSSL needs a millisecond for a certificate.
         let deadline = SystemClock.now + .milliseconds(4)
-        while swept.count < 100, SystemClock.now < deadline, let name = unswept.popLast() {
+        while unswept.count > unfetched, SystemClock.now < deadline, let name = unswept.popLast() {
             guard schedule.running[name] == nil else { continue }
             swept.append(name)
             guard let stamp = storage.stamp(name), stamp != stamps[name] else { continue }
@@ -178,11 +201,13 @@ final class CertificateCache {
     func prune(now: UnixTime, isClockConfirmed: Bool) {
         func isObsolete(_ name: String) -> Bool { schedule.isObsolete(name, now: now, isClockConfirmed: isClockConfirmed) }
         for name in schedule.names.keys.filter(isObsolete).prefix(16) {
-            guard let lock = try? storage.lock(name) else { continue }
-            reload(name)
-            guard isObsolete(name) else { continue }
-            withExtendedLifetime(lock) { storage.remove(name) }
-            forget(name)
+            storage.lock(name) { [self] attempt in
+                guard case .success(let lock?) = attempt else { return }
+                reload(name)
+                guard isObsolete(name) else { return }
+                withExtendedLifetime(lock) { storage.remove(name) }
+                forget(name)
+            }
         }
     }
 }

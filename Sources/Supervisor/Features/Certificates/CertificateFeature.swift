@@ -44,29 +44,31 @@ final class CertificateFeature: NodeFeature, OperationSource {
     }
 
     private func answer(_ call: Call<CertificatesRequest, JSONValue>) throws {
-        if let problem = replaceKeys(call.input) { throw Refusal(.conflict, problem) }
-        if call.input.retries == true { keeper.retry() }
-        call.reply(CertificateReport(keeper).json, audit: call.input.isChange ? AuditEntry(values: call.input.json) : nil)
+        try replaceKeys(call.input) { [keeper] failure in
+            if let failure { return call.refuse(Refusal(.conflict, "\(failure); check acme.storage, and try again")) }
+            if call.input.isChange { keeper.retry() }
+            call.reply(CertificateReport(keeper).json, audit: call.input.isChange ? AuditEntry(values: call.input.json) : nil)
+        }
     }
 
-    /// Carries out `--renew` and `--new-account`. Returns why it can't.
-    private func replaceKeys(_ request: CertificatesRequest) -> String? {
+    /// Carries out `--renew` and `--new-account`.
+    private func replaceKeys(_ request: CertificatesRequest, then done: @escaping (SystemError?) -> Void) throws(Refusal) {
         let name = request.renewedName?.lowercased()
         let wantsAccount = request.wantsAccount == true
-        guard name != nil || wantsAccount else { return nil }
-        guard let issuer = keeper.issuer else { return "automatic certificates are off; acme.accept_terms turns them on" }
-        if keeper.solver.gate.isStalled { return "acme.storage does not respond; check the mount" }
+        guard name != nil || wantsAccount else { return done(nil) }
+        guard let issuer = keeper.issuer else {
+            throw Refusal(.conflict, "automatic certificates are off; acme.accept_terms turns them on")
+        }
+        if keeper.solver.queue.isStalled { throw Refusal(.conflict, "acme.storage does not respond; check the mount") }
         if let name, keeper.cache?.schedule[name].life == nil {
-            return "--renew: that name has no certificate; see piko server certificates"
+            throw Refusal(.conflict, "--renew: that name has no certificate; see piko server certificates")
         }
-        do throws(SystemError) {
-            if let name { try issuer.renew(name) }
-            if wantsAccount { try issuer.replaceAccount() }
-        } catch {
-            return "\(error); check acme.storage, and try again"
+        let afterRenewal = { (failure: SystemError?) in
+            if failure == nil, wantsAccount { issuer.replaceAccount(then: done) } else { done(failure) }
         }
-        keeper.retry()
-        return nil
+        keeper.solver.queue.whenIdle {
+            if let name { issuer.renew(name, then: afterRenewal) } else { afterRenewal(nil) }
+        }
     }
 
     private var fileDates: [CertificateDates] {

@@ -21,7 +21,7 @@ final class CertificateKeeper {
     private(set) var cache: CertificateCache?
     private(set) var issuer: Issuer?
     private(set) lazy var solver = Solver(
-        DNSSolver(parts.loop, log: parts.log, program: program), gate: StorageGate(parts.loop), feed: feed, registry: registry)
+        DNSSolver(parts.loop, log: parts.log, program: program), queue: DiskQueue(parts.disk), feed: feed, registry: registry)
     private(set) var names = CertificateNames(ServerConfig(), covered: [])
     /// The names of agents that can't have a certificate. They never reach the schedule or the storage.
     private(set) var uncertifiable: [String: Demand] = [:]
@@ -45,12 +45,12 @@ final class CertificateKeeper {
     private lazy var planner = CallbackTimer(parts.loop) { [unowned self] in planWhenPossible() }
     private lazy var ticker = CallbackTimer(parts.loop) { [unowned self] in
         isTicking = true
-        solver.gate.pass { [unowned self] in tick() }
+        solver.queue.whenIdle { [unowned self] in tick() }
     }
     private lazy var surveyor = CallbackTimer(parts.loop) { [unowned self] in survey() }
 
     private static let demandsMax = 20_000
-    /// Each start may write files, so a pass makes only a few before the loop goes on.
+    /// Each start may write files, so a pass makes only a few before other work gets the storage.
     private static let startsMax = 4
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, leases: LeaseKeeper, records: CertificateRecords, counters: Counters)
@@ -91,8 +91,9 @@ final class CertificateKeeper {
         isRunning = false
         for timer in [planner, ticker, surveyor] { timer.cancel() }
         issuer?.cancelAll()
-        if !solver.gate.isStalled { issuer?.catchUp() }
+        if !solver.queue.isStalled { issuer?.catchUp() }
         cache?.storage.close()
+        solver.queue.finishIfPermitted()
         solver.dns.listen(at: "")
     }
 
@@ -123,20 +124,21 @@ final class CertificateKeeper {
         issuer?.cancelAll()
         if cache != nil { feed.send([.init(kind: .noCertificates)]) }
         cache?.storage.close()
-        (cache, issuer, uncertifiable, solver.gate.folder, solver.shared) = (nil, nil, [:], "", nil)
+        (cache, issuer, uncertifiable, solver.folder, solver.shared) = (nil, nil, [:], "", nil)
         guard let root else { return }
         let storage: CertificateStorage
         if config.acme.storage.isEmpty {
-            storage = ReplicatedStorage(root: root, directory: config.acme.directory, parts.loop, records, turns)
+            storage = ReplicatedStorage(root: root, directory: config.acme.directory, solver.queue, records, turns)
             solver.shared = SharedChallenges(records)
         } else {
-            storage = CertificateStorage(root: root, directory: config.acme.directory)
+            storage = CertificateStorage(root: root, directory: config.acme.directory, solver.queue)
         }
         let cache = CertificateCache(storage, rules: names, feed: feed, log: parts.log)
         let issuer = Issuer(parts, cache, solver, counters: counters, program: program)
         issuer.ended = { [unowned self] in jobEnded(isIssued: $0) }
+        issuer.deferred = { [unowned self] name in if name.hasPrefix("*") { surveyIfWildcardFails() } }
         issuer.mayStart = { [unowned self] in isRunning && !isPaused }
-        (self.cache, self.issuer, solver.gate.folder) = (cache, issuer, storage.notesFolder)
+        (self.cache, self.issuer, solver.folder) = (cache, issuer, storage.notesFolder)
     }
 
     private var allItems: [CertificateFeed.Item] {
@@ -227,7 +229,7 @@ final class CertificateKeeper {
         guard lifecycle.machine.isServing else { return planner.schedule(after: .milliseconds(100)) }
         if cache?.storage.isBusy == true { return planner.schedule(after: .milliseconds(10)) }
         isPlanning = true
-        solver.gate.pass { [unowned self] in
+        solver.queue.whenIdle { [unowned self] in
             isPlanning = false
             if isRunning, !isPaused { plan() }
         }
@@ -271,10 +273,10 @@ final class CertificateKeeper {
     private func tick() {
         isTicking = false
         guard isRunning, let cache, let issuer else { return }
-        if !cache.storage.isPrepared { try? cache.storage.prepare() }
+        if !cache.storage.isPrepared { cache.storage.prepare { _ in } }
         solver.adoptShared()
         if cache.storage.isPrepared { solver.poll(now: parts.loop.now) }
-        if cache.sweep(now: parts.loop.now) { planSoon() }
+        cache.sweep(now: parts.loop.now) { [unowned self] in planSoon() }
         ticks += 1
         if ticks % 10 == 0 { issuer.catchUp() }
         if ticks % 100 == 0 {
@@ -286,6 +288,10 @@ final class CertificateKeeper {
     }
 
     private func heard(_ news: Solver.News, _ name: String) {
+        cache?.storage.fetch([name]) { [unowned self] in follow(news, name) }
+    }
+
+    private func follow(_ news: Solver.News, _ name: String) {
         guard let cache, cache.schedule.running[name] == nil else { return }
         cache.reload(name)
         cache.schedule.changedElsewhere(name, isOrdering: news == .ordering, now: .now)

@@ -90,9 +90,9 @@ struct CertificateReport {
             // A name that is never ordered has never worked, so it is no outage.
             add(left < 86_400 && row.nextAttempt != nil ? .critical : .warning, since: row.since, "\(what): \(row.error)")
         }
-        if keeper.solver.gate.isStalled {
+        if keeper.solver.queue.isStalled {
             let text = "acme.storage does not respond (\(cache.storage.root)), so nothing is ordered or renewed; check the mount"
-            add(.critical, since: now - keeper.solver.gate.silence, text)
+            add(.critical, since: now - keeper.solver.queue.silence, text)
         }
         if let count = (cache.storage as? ReplicatedStorage)?.unshared.count, count > 0 {
             add(

@@ -10,7 +10,7 @@ import PikoText
 
 /// One order or one check, until its result.
 final class RunningJob {
-    /// Locks and turns that are held until the end, or until the account is registered.
+    /// Locks and turns that are held until the result is stored, or until the account is registered.
     var locks: [AnyObject?] = []
     var accountLocks: [AnyObject?] = []
     private let loop: Loop
@@ -69,7 +69,7 @@ final class RunningJob {
     }
 
     private func withStorage(_ work: @escaping (RunningJob) -> Void) {
-        solver.gate.pass { [self] in if step != nil { work(self) } }
+        solver.queue.whenIdle { [self] in if step != nil { work(self) } }
     }
 
     private func fail(_ text: String) { end(.failed(OrderFailure(text))) }
@@ -78,7 +78,11 @@ final class RunningJob {
         let told = step
         cancel()
         told?(result)
-        (locks, accountLocks) = ([], [])
+    }
+
+    func releaseLocks() {
+        locks = []
+        accountLocks = []
     }
 
     private func proceed() { helper?.send(JSONValue.object([]).documentBytes) }
@@ -93,7 +97,8 @@ final class RunningJob {
             present(challenge)
         case .account, .order:
             step?(message)
-            proceed()
+            // The helper goes on once the disk has that step.
+            withStorage { $0.proceed() }
         case .issued, .window, .failed: end(message)
         }
     }
@@ -115,7 +120,12 @@ final class RunningJob {
 
     /// The CA may reach any node, so it hears from us only when all of them can answer.
     private func confirm(_ id: String, needsDNS: Bool, until deadline: Instant) {
-        let (missing, lacksDNS) = (solver.unconfirmed(id), needsDNS && !solver.dns.isCurrent)
+        solver.findUnconfirmed(id) { [self] missing in
+            if step != nil { decide(missing: missing, lacksDNS: needsDNS && !solver.dns.isCurrent, until: deadline) }
+        }
+    }
+
+    private func decide(missing: [String], lacksDNS: Bool, until deadline: Instant) {
         if missing.isEmpty, !lacksDNS { return proceed() }
         guard loop.now >= deadline else { return watch?.schedule(after: .milliseconds(50)) ?? () }
         if lacksDNS { return fail(solver.dns.failure ?? "the name server for acme.dns.bind_addr does not respond") }

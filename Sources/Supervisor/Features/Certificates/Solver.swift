@@ -55,7 +55,10 @@ final class Solver {
     }
 
     let dns: DNSSolver
-    let gate: StorageGate
+    /// For all work on the storage.
+    let queue: DiskQueue
+    /// Of the notes. Empty while ACME is off.
+    var folder = ""
     /// Called with another node's news about a name.
     var heard: (News, String) -> Void = { _, _ in }
     /// Nil with `acme.storage`.
@@ -75,14 +78,13 @@ final class Solver {
 
     private static let noteLife = ACMEHelper.timeMax + .seconds(60)
 
-    init(_ dns: DNSSolver, gate: StorageGate, feed: CertificateFeed, registry: Registry) {
+    init(_ dns: DNSSolver, queue: DiskQueue, feed: CertificateFeed, registry: Registry) {
         self.dns = dns
-        self.gate = gate
+        self.queue = queue
         self.feed = feed
         self.registry = registry
     }
 
-    private var folder: String { gate.folder }
     var peers: [String] { registry.routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
 
     /// The later of two challenges for one name wins.
@@ -115,8 +117,19 @@ final class Solver {
     private func write(_ note: JSONValue) -> String {
         let id = "\(UnixTime.now.seconds)-\(String(Random.number(), radix: 16))"
         seen.insert(id)
-        try? FileContents.replace("\(folder)/\(id)", with: note.documentBytes, isDurable: false)
+        create(id, holding: note.documentBytes)
         return id
+    }
+
+    private func create(_ name: String, holding bytes: [UInt8]) {
+        guard !folder.isEmpty else { return }
+        let path = "\(folder)/\(name)"
+        queue.add(at: path) { try? FileContents.replace(path, with: bytes, isDurable: false) }
+    }
+
+    private func remove(_ names: [String]) {
+        guard !names.isEmpty, !folder.isEmpty else { return }
+        queue.add(at: folder) { [folder] in for name in names { FileContents.remove("\(folder)/\(name)") } }
     }
 
     func announce(_ news: News, _ name: String) {
@@ -140,16 +153,19 @@ final class Solver {
         own.remove(id)
         shared?.withdraw(id)
         open[id] = nil
-        for file in [id] + peers.map({ "\(id).\($0)" }) where !gate.isStalled { FileContents.remove("\(folder)/\(file)") }
+        remove([id] + peers.map { "\(id).\($0)" })
         publish()
     }
 
-    /// The nodes that can't answer the challenge yet.
-    func unconfirmed(_ id: String) -> [String] {
-        // Unlike a failed look-up of a name, a listing is not cached by NFS clients.
-        let files = Set((try? FileContents.names(in: folder)) ?? [])
-        let confirmers = shared?.confirmers(of: id) ?? []
-        return peers.filter { !confirmers.contains($0) && !files.contains("\(id).\($0)") }
+    /// `done` gets the nodes that can't answer the challenge yet.
+    func findUnconfirmed(_ id: String, then done: @escaping ([String]) -> Void) {
+        queue.run(at: folder) { [folder] in
+            // Unlike a failed look-up of a name, a listing is not cached by NFS clients.
+            Set((try? FileContents.names(in: folder)) ?? [])
+        } then: { [self] files in
+            let confirmers = shared?.confirmers(of: id) ?? []
+            done(peers.filter { !confirmers.contains($0) && !files.contains("\(id).\($0)") })
+        }
     }
 
     private func canAnswer(_ id: String) -> Bool { open[id].map { $0.challenge.kind != .dns || dns.isCurrent } ?? false }
@@ -167,7 +183,16 @@ final class Solver {
 
     /// Reads the other nodes' notes.
     func poll(now: Instant) {
-        guard !folder.isEmpty, let listing = try? FileContents.names(in: folder) else { return }
+        queue.run(at: folder) { [folder, seen] () -> (listing: [String], notes: FileSnapshot)? in
+            guard let listing = try? FileContents.names(in: folder) else { return nil }
+            let unseen = listing.filter { !$0.contains(".") && !seen.contains($0) }
+            return (listing, FileSnapshot(reading: unseen.map { "\(folder)/\($0)" }, bytesMax: 4_096))
+        } then: { [self, asked = folder] found in
+            if let found, asked == folder { follow(found.listing, found.notes, now: now) }
+        }
+    }
+
+    private func follow(_ listing: [String], _ notes: FileSnapshot, now: Instant) {
         let files = Set(listing)
         let gone = open.keys.filter { !files.contains($0) && !own.contains($0) && !recorded.contains($0) }
         var hasChanged = !gone.isEmpty || !isInformed
@@ -176,9 +201,9 @@ final class Solver {
         seen.formIntersection(files)
         appeared = Dictionary(uniqueKeysWithValues: files.map { ($0, appeared[$0] ?? now) })
         var news: [(News, String)] = []
+        remove(listing.filter { now - (appeared[$0] ?? now) > Self.noteLife })
         for id in listing {
-            if now - (appeared[id] ?? now) > Self.noteLife { FileContents.remove("\(folder)/\(id)") }
-            guard !id.contains("."), !seen.contains(id), let bytes = try? FileContents.readFile("\(folder)/\(id)", bytesMax: 4_096),
+            guard let bytes = try? notes.files["\(folder)/\(id)"]?.contents(),
                 let note = try? JSONValue.parse(bytes.span), let name = ACMEConfig.certificateName(note.text("name"))
             else { continue }
             seen.insert(id)
@@ -190,7 +215,7 @@ final class Solver {
         if hasChanged { publish() }
         for (kind, name) in news { heard(kind, name) }
         for id in open.keys where files.contains(id) && !own.contains(id) && !files.contains("\(id).\(registry.nodeID)") && canAnswer(id) {
-            try? FileContents.replace("\(folder)/\(id).\(registry.nodeID)", with: [], isDurable: false)
+            create("\(id).\(registry.nodeID)", holding: [])
         }
     }
 }

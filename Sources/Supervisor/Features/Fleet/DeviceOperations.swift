@@ -47,10 +47,11 @@ struct DeviceOperations: OperationSource, AgentDirectory {
             let views = keys.map { key in inventory[key].map { DeviceList.facts($0, isRevoked: inventory.owners.isRevoked(key, $0)) } }
             return JSONValue.array(views.map { $0 ?? .null }).documentBytes
         }
-        forgetting = ClusterQuestion("device-forget", parts, cluster: cluster) { question in
-            guard inventory.isRunning else { return Array("it is being upgraded".utf8) }
+        forgetting = ClusterQuestion("device-forget", parts, cluster: cluster) { question, reply in
+            guard inventory.isRunning else { return reply(Array("it is being upgraded".utf8)) }
             let key = question.text("key")
-            return Array(((inventory.forget(key) ? inventory.saveNow([key]) : nil) ?? "").utf8)
+            guard inventory.forget(key) else { return reply([]) }
+            inventory.save(pagesOf: [key]) { failure in reply(Array((failure ?? "").utf8)) }
         }
         holder = ClusterQuestion("device-holder", parts, cluster: cluster) { question in
             guard let entry = Revocation(recordName: question.text("revocation")) else { return [] }

@@ -48,7 +48,9 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         records = parts.records
         shared = DeviceRecords(parts, inventory)
         removed = RemovedDevices(parts, inventory)
-        question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] in answer(FleetRequest($0)).body }
+        question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] request, reply in
+            answer(FleetRequest(request)) { reply($0.body) }
+        }
     }
 
     func start() {
@@ -87,7 +89,8 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         let link = process.link
         switch request {
         case .inventory(let updates): inventory.apply(updates, from: process.worker)
-        case .fleetOrder(let number, let order): (link.isBacklogged ? Report.busy : carryOut(order)).send(to: link, request: number)
+        case .fleetOrder(let number, _) where link.isBacklogged: Report.busy.send(to: link, request: number)
+        case .fleetOrder(let number, let order): carryOut(order) { $0.send(to: link, request: number) }
         case .spendProof(let number, let digest, let time) where !link.isBacklogged:
             let isFirstUse = proofs.spend(ProofMark(digest: digest, time: time), now: SystemClock.now)
             FeatureUpdate.proofSpent(request: number, isFirstUse ? .firstUse : .replayed).send(to: [link])
@@ -109,7 +112,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private func command(_ call: Call<FleetRequest, FleetAnswer>) {
         func send(_ body: [UInt8]) { call.reply(FleetAnswer(body: body)) }
         if call.input.listsNodes == true { return send(nodes.json.documentBytes) }
-        guard let node = call.input.node, node != "local" else { return send(answer(call.input).body) }
+        guard let node = call.input.node, node != "local" else { return answer(call.input) { send($0.body) } }
         question.ask(call.input.json, of: [node]) { answers, failures in
             send(answers[node] ?? Report.failure(502, failures[node] ?? "").body)
         }
@@ -124,18 +127,20 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         return nodes
     }
 
-    private func answer(_ request: FleetRequest) -> Report {
-        guard let json = request.order else { return inventory.report(page: Substring(request.page ?? "")) }
+    private func answer(_ request: FleetRequest, _ reply: @escaping (Report) -> Void) {
+        guard let json = request.order else { return reply(inventory.report(page: Substring(request.page ?? ""))) }
         var order = FleetOrder(json: json)
         order?.author = AuditLog.controlSocket
-        return carryOut(order)
+        carryOut(order, reply)
     }
 
-    private func carryOut(_ order: FleetOrder?) -> Report {
-        guard var order else { return .failure(400, "unknown action; apply, diagnose and forget are known") }
+    private func carryOut(_ order: FleetOrder?, _ reply: @escaping (Report) -> Void) {
+        guard var order else { return reply(.failure(400, "unknown action; apply, diagnose and forget are known")) }
         let wanted = Array(exchange(&order.devices, with: []).prefix(Self.devicesPerOrderMax))
-        guard order.json.documentBytes.count <= PushedListeners.bytesMax + 2_048 else { return .failure(400, "the order is too large") }
-        guard inventory.isRunning else { return .failure(503, "the node is being upgraded; try again") }
+        guard order.json.documentBytes.count <= PushedListeners.bytesMax + 2_048 else {
+            return reply(.failure(400, "the order is too large"))
+        }
+        guard inventory.isRunning else { return reply(.failure(503, "the node is being upgraded; try again")) }
         let reached = wanted.filter { order.action == .forget ? inventory.forget($0) : send(order, to: $0) }
         if !reached.isEmpty {
             audit(order, reached: reached)
@@ -147,10 +152,10 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
             }
         }
         // A repeated order reaches no device, but must fail too. 503 would make the worker repeat it.
-        if order.action == .forget, let failure = inventory.saveNow(wanted) {
-            return .failure(500, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")
+        inventory.save(pagesOf: order.action == .forget ? wanted : []) { failure in
+            if let failure { return reply(.failure(500, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")) }
+            reply(Report(JSONValue(fields: ["reached": JSONValue(strings: reached)])))
         }
-        return Report(JSONValue(fields: ["reached": JSONValue(strings: reached)]))
     }
 
     /// Orders also come from workers and other nodes, so the node that carries one out writes the line.

@@ -153,10 +153,19 @@ final class InventoryStore {
         changed()
     }
 
-    /// Writes the pages of these keys. Returns the first failure.
-    func saveNow(_ keys: [String]) -> String? {
-        for page in Set(keys.map(InventoryPages.page)) { if let failure = files[page].saveNow() { return failure } }
-        return nil
+    /// Writes the pages of these keys. `done` gets the first failure.
+    func save(pagesOf keys: [String], then done: @escaping (String?) -> Void) {
+        let chosen = Set(keys.map(InventoryPages.page)).map { files[$0] }
+        var open = chosen.count
+        var failure: String?
+        if chosen.isEmpty { return done(nil) }
+        for file in chosen {
+            file.save { _ in
+                failure = failure ?? file.failure
+                open -= 1
+                if open == 0 { done(failure) }
+            }
+        }
     }
 
     // MARK: The disk

@@ -87,8 +87,9 @@ struct ClaimOperations: OperationSource {
 
     private func releaseOne(_ call: Call<NoInput, DoneDocument>) throws {
         guard let name = ClaimName(call.name.lowercased()) else { throw Self.unclaimed(call.name) }
-        let (released, failure) = try release([name])
-        call.reply(audit: Self.auditEntry(released), at: NodesDocument(confirmed: [nodeID()], failure: failure))
+        try release([name]) { [node = nodeID()] released, failure in
+            call.reply(audit: Self.auditEntry(released), at: NodesDocument(confirmed: [node], failure: failure))
+        }
     }
 
     private func releaseSeveral(_ call: Call<ReleaseRequest, ReleaseAnswer>) throws {
@@ -99,25 +100,27 @@ struct ClaimOperations: OperationSource {
             }
             names.append(name)
         }
-        let (released, failure) = try release(names)
-        if !released.isEmpty { call.audit(Self.auditEntry(released)) }
-        if let failure { return call.refuse(Refusal(.failed, failure)) }
-        var answer = ReleaseAnswer()
-        answer.released = released
-        call.reply(answer, audit: nil)
+        try release(names) { released, failure in
+            if !released.isEmpty { call.audit(Self.auditEntry(released)) }
+            if let failure { return call.refuse(Refusal(.failed, failure)) }
+            var answer = ReleaseAnswer()
+            answer.released = released
+            call.reply(answer, audit: nil)
+        }
     }
 
     /// Frees the names on all nodes. Changes nothing if one of them is not claimed.
-    private func release(_ names: [ClaimName]) throws(Refusal) -> (released: [ClaimTarget], failure: String?) {
+    private func release(_ names: [ClaimName], then done: @escaping ([ClaimTarget], _ failure: String?) -> Void) throws(Refusal) {
         guard lifecycle.machine.isServing, !lifecycle.isFrozen else {
             throw Refusal(.conflict, "the node is \(lifecycle.machine.stateName)")
         }
         for name in names where leases.store.book[name] == nil { throw Self.unclaimed(name.phrase) }
         let released = leases.store.change { book, now in names.compactMap { book.release($0, now: now) } }
         leases.flush()
-        let failure = leases.store.file.saveNow().map { "released, but a restart could undo it: \($0); fix server.state_dir" }
         for lease in released { logRelease(of: lease) }
-        return (released.map(Self.target(of:)), failure)
+        leases.store.file.save { [file = leases.store.file] _ in
+            done(released.map(Self.target(of:)), file.failure.map { "released, but a restart could undo it: \($0); fix server.state_dir" })
+        }
     }
 
     private static func unclaimed(_ name: String) -> Refusal {

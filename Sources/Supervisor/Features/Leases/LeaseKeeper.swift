@@ -40,7 +40,9 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private var holdings: [UInt32: [UInt64: Holding]] = [:]
     private var knownPolicy: ClaimPolicy?
     /// The version of the record of tenants' names that the policy has.
-    private var ownersStamp: FileStamp?
+    /// The record of the names that tenants' files own, and the one that `knownPolicy` was made with.
+    var tenantNames: () -> [UInt8]? = { nil }
+    private var knownNames: [UInt8]?
     /// Names that workers have to be told about.
     private var changedNames: Set<ClaimName> = []
     /// Whether a lease has changed hands, so that a tunnel may have lost it.
@@ -89,8 +91,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     /// Made when it is first needed: most servers have no claims.
     var policy: ClaimPolicy {
         if let knownPolicy { return knownPolicy.with(owners.book.held) }
-        ownersStamp = StateFile.stamp(.tenantNames, config)
-        let record = config.upstream.tenantsFolder.isEmpty ? nil : StateFile.peek(.tenantNames, config)
+        knownNames = tenantNames()
+        let record = config.upstream.tenantsFolder.isEmpty ? nil : knownNames
         var policy = ClaimPolicy(config, owners: lifecycle.setup.owners, recorded: TenantFileLedger(record: record ?? []))
         policy.claimant = { [store] in store.book[$0]?.endpoint.text }
         policy.absent = { [owners] in owners.absent() }
@@ -114,7 +116,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
 
     /// Removing a rejected tenant's file frees its hosts, although the configuration stays the same.
     private func followOwners() {
-        if knownPolicy != nil, ownersStamp != StateFile.stamp(.tenantNames, config) { configurationChanged() }
+        if knownPolicy != nil, knownNames != tenantNames() { configurationChanged() }
     }
 
     private var hasLeases: Bool { store.book.records.values.contains { !$0.isReleased } }
@@ -351,7 +353,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             // The conflict ends when that agent leaves. After a 409, an agent would wait for its longest backoff.
             return decline(.refused(status: 503, message: "\(ClaimRefusal.prefix)the endpoint for \(wanted.rawValue): \(reason)"))
         }
-        // A volume with other leases may have been mounted since the last look.
+        // A volume with other leases may have been mounted since the last look. They are merged before the agent gets its answer.
         if line.offer.offer.hasClaims {
             store.file.refresh()
             followOwners()
@@ -447,6 +449,10 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             $0.field("claim", name?.phrase ?? "port")
             $0.field("endpoint-id", endpoint)
             if let owner = name.flatMap({ store.book[$0] }) { $0.field("owner", owner.endpoint.text) }
+        }
+        // The owner's lease turned up while the agent waited for its answer.
+        if holdings[worker]?[tunnel]?.isWaiting == true, let name, !name.isPort, store.book[name]?.endpoint.text ?? endpoint != endpoint {
+            return refuse(tunnel, at: worker, endpoint, ClaimVerdict(ClaimRefusal(.taken, name)))
         }
         let message = "\(ClaimRefusal.prefix)\(name?.phrase ?? "a port"): it was just lost"
         refuse(tunnel, at: worker, endpoint, .refused(status: 503, message: message))

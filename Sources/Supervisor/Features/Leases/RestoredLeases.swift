@@ -10,6 +10,7 @@ import PikoServerSettings
 final class RestoredLeases {
     private let parts: NodeParts
     private let store: LeaseStore
+    private let queue: DiskQueue
     private var leases: [Lease]?
 
     /// The peers of a restored pod are new too, and start without claims.
@@ -18,6 +19,7 @@ final class RestoredLeases {
     init(_ parts: NodeParts, store: LeaseStore) {
         self.parts = parts
         self.store = store
+        queue = DiskQueue(parts.disk)
     }
 
     /// Meanwhile, a new claim could take one of the names.
@@ -32,6 +34,10 @@ final class RestoredLeases {
     func decide() {
         guard Self.isInNewCluster || parts.records.progress != .catchingUp, let restored = leases.take() else { return }
         if Self.isInNewCluster || parts.records.roster.live.isEmpty { store.change { book, now in book.restore(restored, now: now) } }
-        if store.file.saveNow() == nil { FileContents.remove("\(parts.state.path())/\(LeaseFile.restoredName)") }
+        let path = "\(parts.state.path())/\(LeaseFile.restoredName)"
+        store.file.save { [queue] isSaved in
+            if isSaved { queue.run(at: path, { FileContents.remove(path) }, then: { _ in }) }
+        }
+        if parts.disk.mayWait { store.file.flush() }
     }
 }

@@ -17,16 +17,19 @@ final class ReplicatedStorage: CertificateStorage {
     private var failed: Set<StorageItem> = []
     /// The items whose file is newer, because the records have refused a write.
     private(set) var unshared: Set<StorageItem> = []
-    private lazy var copier = CallbackTimer(loop) { [weak self] in self?.copySome() }
+    private lazy var copier = CallbackTimer(loop) { [weak self] in self?.copyWhenIdle() }
+    private var isCopyWaiting = false
 
     private static let copyTime = Duration.milliseconds(4)
+    /// In one job. Orders wait for it.
+    private static let copiesMax = 200
     /// With a day to spare.
     private static let week = Duration.days(8)
     private static let orders = "orders/"
 
-    init(root: String, directory: String, _ loop: Loop, _ records: CertificateRecords, _ turns: OrderTurns) {
-        (self.loop, self.records, self.turns) = (loop, records, turns)
-        super.init(root: root, directory: directory)
+    init(root: String, directory: String, _ queue: DiskQueue, _ records: CertificateRecords, _ turns: OrderTurns) {
+        (self.loop, self.records, self.turns) = (queue.disk.loop, records, turns)
+        super.init(root: root, directory: directory, queue)
         unchecked = names().flatMap { [.state($0), .certificate($0)] } + [.account]
         for path in paths(under: Self.orders) { adoptOrder(path) }
         copier.schedule(after: .zero)
@@ -55,9 +58,9 @@ final class ReplicatedStorage: CertificateStorage {
         return own.life.notAfter < life?.notAfter ?? .zero ? shared : file
     }
 
-    override func write(_ item: StorageItem, _ bytes: [UInt8]) throws(SystemError) {
+    override func write(_ item: StorageItem, _ bytes: [UInt8]) {
         share(item, bytes)
-        try super.write(item, bytes)
+        super.write(item, bytes)
     }
 
     /// A record expires long after its certificate, so that deleted names leave no trace. Expiry never removes a file.
@@ -119,24 +122,48 @@ final class ReplicatedStorage: CertificateStorage {
         guard unchecked.isEmpty else { return }
         // A few are enough to find out whether the cause is gone.
         let waiting = failed.union(unshared)
-        guard waiting.shuffled().prefix(4).contains(where: reconcile) else { return }
-        (unchecked, failed) = (Array(waiting), [])
-        copier.schedule(after: .zero)
+        let sample = Array(waiting.shuffled().prefix(4))
+        copy(sample) { [self] in
+            guard !failed.isSuperset(of: sample) else { return }
+            unchecked += waiting
+            copier.schedule(after: .zero)
+        }
     }
 
     override func close() {
         copier.cancel()
-        for item in unchecked where records[key(item.path)] != nil { _ = reconcile(item) }
-        unchecked = []
+        copy(exchange(&unchecked, with: []).filter { records[key($0.path)] != nil }) {}
     }
 
-    private func copySome() {
+    private func copyWhenIdle() {
         // An import must not replace what the cluster already has.
         guard records.isCaughtUp else { return copier.schedule(after: .milliseconds(100)) }
-        let deadline = SystemClock.now + Self.copyTime
-        while SystemClock.now < deadline, let item = unchecked.popLast() { if !reconcile(item) { failed.insert(item) } }
-        if !unchecked.isEmpty { copier.schedule(after: Self.copyTime * 2) }
+        guard !isCopyWaiting, !unchecked.isEmpty else { return }
+        isCopyWaiting = true
+        queue.whenIdle { [self] in
+            isCopyWaiting = false
+            let deadline = SystemClock.now + Self.copyTime
+            let items = AnyIterator { [self] in SystemClock.now < deadline ? unchecked.popLast() : nil }
+            copy(items.prefix(Self.copiesMax)) { [self] in copier.schedule(after: Self.copyTime * 2) }
+        }
     }
+
+    /// Notes the items that should be tried again in `failed`.
+    private func copy(_ items: some Sequence<StorageItem>, then done: @escaping () -> Void) {
+        var expected: [(item: StorageItem, bytes: [UInt8]?)] = []
+        mirror.changing {
+            for item in items {
+                if reconcile(item) { expected.append((item, file(item))) } else { failed.insert(item) }
+            }
+        } then: { [self] _ in
+            for (item, bytes) in expected {
+                if file(item) == bytes { failed.remove(item) } else { failed.insert(item) }
+            }
+            done()
+        }
+    }
+
+    private func file(_ item: StorageItem) -> [UInt8]? { super.read(item) }
 
     /// Gives the file and the record the same contents. Returns false if it should be tried again.
     private func reconcile(_ item: StorageItem) -> Bool {
@@ -151,7 +178,8 @@ final class ReplicatedStorage: CertificateStorage {
         }
         unshared.remove(item)
         // The record is durable, and mends a file that a power cut has damaged.
-        return super.read(item) == bytes || (try? FileContents.replace(path(item), with: bytes, isDurable: false)) != nil
+        if file(item) != bytes { mirror.set(path(item), to: bytes, isDurable: false) }
+        return true
     }
 
     /// A damaged file must not spread.
