@@ -20,15 +20,22 @@ class Gathering(socketserver.StreamRequestHandler):
         for line in self.rfile:
             if line == b"\r\n":
                 self.server.used.add(self)
+                self.server.waiting.append(self)
                 self.server.burst.wait(60 * SLOW)
-                self.wfile.write(b"HTTP/1.1 204 No Content\r\n\r\n")
         self.server.closed.add(self)
+
+
+def answer_all(waiting):
+    """One thread answers, because a straggler would seem to wait in the listen queue."""
+    for handler in [waiting.pop() for _ in range(BURST)]:
+        handler.wfile.write(b"HTTP/1.1 204 No Content\r\n\r\n")
 
 
 @pytest.mark.parametrize("flags, dials", [([], BURST), (["--http-client.max-idle-conns", "100"], 2 * BURST - 100)])
 def test_surplus_connections_wait_briefly_unless_a_limit_is_set(node, real_agent, endpoint, host, flags, dials):
     with Threads("127.0.0.1", Gathering) as web, contextlib.ExitStack() as stack:
-        web.used, web.closed, web.burst = set(), set(), threading.Barrier(BURST)
+        web.used, web.closed, web.waiting = set(), set(), []
+        web.burst = threading.Barrier(BURST, lambda: answer_all(web.waiting))
         web.socket.listen(BURST)
         real_agent(node.upstream, "http", endpoint, web.server_address[1], *flags)
         clients = [stack.enter_context(Connection(node.proxy, 60 * SLOW)) for _ in range(BURST)]

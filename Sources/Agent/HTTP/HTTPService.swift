@@ -24,7 +24,7 @@ struct HTTPServiceSettings {
     var idleTimeout: Duration = .seconds(90)
     /// Connections that wait; beyond, they are closed after their exchange.
     var idleMax = 100
-    /// Whether those beyond `idleMax` stay for a few seconds, as far as memory allows.
+    /// Whether those beyond `idleMax` stay for a few seconds, as far as memory allows. Idle ones then also give way to new ones.
     var keepsSurplus = false
     /// The path of the service's URL, put in front of every request's.
     var pathPrefix = ""
@@ -69,6 +69,8 @@ final class HTTPService: TunnelService, ChecksVisitors {
     private var tls: TLSTarget?
     /// nil: the service has an address and no name, or may be talked to where it was.
     fileprivate private(set) var moves: MoveWatch?
+    /// nil: `max_idle_conns` is a number.
+    fileprivate let slots: SlotWatch?
 
     /// Every request that waits in it keeps the service alive.
     fileprivate private(set) lazy var http2 = HTTP2Pool(context.loop, settings, memory: dialer.memory, moves: moves) {
@@ -114,6 +116,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
             pool.lastingMax = settings.idleMax
             pool.idleMax = max(settings.idleMax, dialer.memory.idleConnectionsMax)
         }
+        slots = settings.keepsSurplus ? SlotWatch(loop, pool: pool, metrics: metrics) : nil
         super.init()
         watchMoves(loop)
     }
@@ -191,13 +194,14 @@ final class HTTPService: TunnelService, ChecksVisitors {
 
     /// A new connection to the service.
     fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ChannelDial {
-        connect(tls: tls) { [pool, dialer, moves] result in
-            completion(result.map { ServiceUpstream($0, pool: pool, dialer: dialer, moves: moves) })
+        connect(tls: tls) { [pool, dialer, moves, slots] result in
+            completion(result.map { ServiceUpstream($0, pool: pool, dialer: dialer, moves: moves, slots: slots) })
         }
     }
 
     private func connect(tls: TLSTarget?, completion: @escaping (Result<Channel, DialError>) -> Void) -> ChannelDial {
-        ChannelDial(
+        let handshake = tls == nil ? nil : slots?.beginWait()
+        return ChannelDial(
             dialer, tls: tls, timeout: settings.timeout,
             prepare: { [interval = settings.keepAliveInterval] stream in
                 stream.setNoDelay()
@@ -206,7 +210,9 @@ final class HTTPService: TunnelService, ChecksVisitors {
             }, completion: { [weak self] result in
                 switch result {
                 case .failure(let error): self?.note(isUnreachable: true, reason: error.description)
-                case .success: self?.note(isUnreachable: false)
+                case .success:
+                    handshake?.answered()
+                    self?.note(isUnreachable: false)
                 }
                 completion(result)
             })
@@ -220,8 +226,10 @@ private final class ServiceUpstream: HTTPUpstream {
     private let address: IPAddress?
     private let dialer: Dialer
     private let unreadBytesMax: UInt32?
+    private let slots: SlotWatch?
 
-    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?) {
+    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?) {
+        self.slots = slots
         self.dialer = dialer
         unreadBytesMax = dialer.unreadBytesMax
         self.moves = moves
@@ -244,7 +252,10 @@ private final class ServiceUpstream: HTTPUpstream {
 
     override func ended() { moves?.connectionEnded() }
 
-    override func becameIdle() { if isOutdated || hasShrunkBuffer { giveUp() } }
+    override func becameIdle() {
+        if isOutdated || hasShrunkBuffer { return giveUp() }
+        slots?.check()
+    }
 }
 
 /// A stream of the tunnel, or a data connection, with HTTP in it.
@@ -254,6 +265,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var service: HTTPService
     private let owner: any StreamOwner
     private var dial: ChannelDial?
+    /// Set while the request waits for the first response on a new connection without TLS.
+    private var slotWait: SlotWatch.Wait?
     private var log: AccessLogRecord
     private var capture: Capture?
     /// The current request's visitor, with `forwarded_for: visitor`.
@@ -364,7 +377,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         service.http2.open(for: self, isShared: isShared) { [self] outcome in
             switch outcome {
             case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))
-            case .http1(let channel?): send(over: ServiceUpstream(channel, pool: service.pool, dialer: service.dialer, moves: service.moves))
+            case .http1(let channel?):
+                send(over: ServiceUpstream(channel, pool: service.pool, dialer: service.dialer, moves: service.moves, slots: service.slots))
             case .http1(nil): if isRouting { sendOverHTTP1() }
             case .failed(let error): if isRouting { unreachable(error) }
             }
@@ -391,7 +405,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         dial = service.dial { [self] result in
             dial = nil
             switch result {
-            case .success(let upstream): send(over: upstream)
+            case .success(let upstream):
+                if isRouting, !service.context.settings.isServiceSecure { slotWait = service.slots?.beginWait() }
+                send(over: upstream)
             case .failure(let error): if isRouting { unreachable(error) }
             }
         }
@@ -453,7 +469,13 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture?.status = status
         capture?.setHead(bytes, of: .response)
         // The agent's own answers have no first byte.
-        if listener.settings.suggestsRewrite, summary.firstByte != nil { adviseOnHost(status) }
+        guard summary.firstByte != nil else { return }
+        if listener.settings.suggestsRewrite { adviseOnHost(status) }
+        if let wait = slotWait.take() {
+            wait.answered()
+        } else if !service.context.settings.isServiceSecure {
+            service.slots?.noteAnswer(since: summary.started)
+        }
     }
 
     private func adviseOnHost(_ status: Int) {
@@ -479,6 +501,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     override func exchangeFinished() {
+        slotWait = nil
         _ = HeldBody.cancel(self)
         link.take()?.finished(self)
         warnOfRefusedResponse()
@@ -509,6 +532,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     override func connectionClosed() {
         link.take()?.finished(self)
         service.http2.cancel(for: self)
+        slotWait = nil
         dial?.cancel()
         dial = nil
         owner.remove(self)

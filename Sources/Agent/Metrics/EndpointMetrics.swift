@@ -55,6 +55,9 @@ final class EndpointMetrics {
     private(set) var series: [Series] = []
     private(set) var requestSize = EndpointMetrics.noSizes
     private(set) var responseSize = EndpointMetrics.noSizes
+    /// See `SlotMachine`.
+    var slotsFreed: UInt64 = 0
+    var slotLimitHits: UInt64 = 0
 
     init(endpoint: String) {
         self.endpoint = endpoint
@@ -113,6 +116,10 @@ enum AgentMetricsText {
         for endpoint in endpoints { write(endpoint.requestSize, [("endpoint", endpoint.endpoint)], into: &metrics) }
         metrics.family("piko_agent_response_size_bytes", .histogram, "Size of response bodies.")
         for endpoint in endpoints { write(endpoint.responseSize, [("endpoint", endpoint.endpoint)], into: &metrics) }
+        metrics.family("piko_agent_idle_closes_total", .counter, "Idle connections to the service that were closed to make room for new ones.")
+        for endpoint in endpoints { metrics.value(endpoint.slotsFreed, [("endpoint", endpoint.endpoint)]) }
+        metrics.family("piko_agent_idle_closes_delayed_total", .counter, "Times that the rate limit delayed closing an idle connection.")
+        for endpoint in endpoints { metrics.value(endpoint.slotLimitHits, [("endpoint", endpoint.endpoint)]) }
     }
 
     /// Appends the metrics of the listeners' connections to the server.

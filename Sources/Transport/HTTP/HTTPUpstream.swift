@@ -270,6 +270,13 @@ public final class UpstreamPool {
     /// The idle connection that `take` would give.
     public var next: HTTPUpstream? { idle.last }
 
+    /// The idle connection that `take` would give last.
+    public var oldest: HTTPUpstream? { idle.first }
+
+    public func closeOldest() {
+        if !idle.isEmpty { idle.removeFirst().close() }
+    }
+
     /// Puts in a connection that was never used; false when it can't be kept, and is closed.
     public func add(_ upstream: HTTPUpstream) -> Bool {
         guard !isClosed, idle.count < idleMax else {
