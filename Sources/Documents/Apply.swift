@@ -25,6 +25,7 @@ package struct ApplyAnswer: Document {
     package var unreachable: [String] = []
     package var failure: String?
     package var changed: [String] = []
+    package var dropped: [String]?
     package var unguarded: [String] = []
     package var warnings: [String] = []
     package var report: AccessReport?
@@ -38,6 +39,7 @@ package struct ApplyAnswer: Document {
         fields.optional("failure", &failure)
         fields.map("changed", &changed, "The keys that get another value.")
         fields.map("unguarded", &unguarded, "The endpoint patterns that lose a guard, or a part of one.")
+        fields.optional("dropped", &dropped, "The port ranges and routes that the new lists leave out.")
         fields.map("warnings", &warnings)
         fields.optional("report", &report)
     }

@@ -70,10 +70,12 @@ enum ApplyCommand {
             ("Changes", answer.changed), ("These endpoints lose a guard", answer.unguarded),
             ("Not applied, because each machine has its own", local + answer.skipped),
         ]
-        let lines = lists.filter { !$1.isEmpty }.map { "\($0): \($1.joined(separator: ", "))" }
+        let lines = lists.filter { !$1.isEmpty }.map { "\($0): \($1.joined(separator: ", "))" } + removals(answer)
         guard let report = answer.report, !report.isEmpty else { return lines }
         return lines + report.lines
     }
+
+    private static func removals(_ answer: ApplyAnswer) -> [String] { (answer.dropped ?? []).map { "Removes the \($0)." } }
 
     private static func print(_ lines: [String], _ answer: ApplyAnswer) -> Bool {
         defer { for warning in answer.warnings { Output.complain("warning: \(VisibleText.escaping(warning))\n") } }
@@ -82,7 +84,7 @@ enum ApplyCommand {
 
     private static func confirm(_ plan: ApplyAnswer) throws(CommandFailure) {
         if plan.unguarded.isEmpty { return }
-        for line in plan.report?.lines ?? [] { Output.complain(VisibleText.escaping(line) + "\n") }
+        for line in removals(plan) + (plan.report?.lines ?? []) { Output.complain(VisibleText.escaping(line) + "\n") }
         Output.complain("These endpoints lose a guard: \(VisibleText.escaping(plan.unguarded.joined(separator: ", ")))\nGo on? [y/N] ")
         guard ["y", "yes"].contains(readLine()?.lowercased()) else {
             throw CommandFailure("piko: nothing has changed; add those guards to the file, or keep them with piko rules add")

@@ -105,6 +105,8 @@ struct ApplyOperations: OperationSource {
         plan.answer.skipped = given.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
         try stored.refusePartial(bundle, before: before, removed: request.removed, local: (request.local ?? []) + plan.answer.skipped)
         plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
+        let dropped = DroppedEntries.phrases(from: editor.running, to: config)
+        if !dropped.isEmpty { plan.answer.dropped = dropped }
         let formerLists = patch["endpoints"] == nil ? [] : records.rivalRules + [before.values.rules]
         plan.answer.unguarded = Set(formerLists.flatMap { LostGuards.patterns(from: $0, to: values.rules) }).sorted()
         plan.answer.unguarded += LostGuards.others(from: editor.running, to: config)
