@@ -114,7 +114,7 @@ public enum Hints {
     ]
 
     private static let statuses = [
-        Row(words: ["status 401", "your invite covers"], hint: "use such a name"),
+        Row(words: ["status 401", "your invite covers"], hint: "use one of those names"),
         Row(words: ["status 401", "your invite"], hint: "ask the operator for a new one from piko users invite"),
         Row(words: ["your invite has a limit"], hint: "stop one of your agents, or ask the operator for piko users change --max-endpoints"),
         // Revoking an invite by SSH key removes its token.

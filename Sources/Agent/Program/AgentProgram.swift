@@ -99,6 +99,9 @@ final class AgentProgram {
                 $0.field("err", warning.message)
             }
         }
+        if let hint = UnusedLogin.hint(source.invocation, config, environment: ProgramEnvironment.variables) {
+            context.logger.warn(.main, "your login is not used") { $0.field("hint", hint) }
+        }
         context.announce(credentials.routes)
         fleet = try FleetAgent(context, config)
         (self.config, self.credentials) = fleet.served(config, credentials)

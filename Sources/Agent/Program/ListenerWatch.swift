@@ -91,7 +91,8 @@ final class ListenerWatch {
             fail("Cannot connect to \(server): \(error)")
         case .refused(let server, let error):
             let hint: String? = UpgradeHints.hint(.upstream, status: error.status, message: error.description)
-            fail("Cannot connect to \(server): \(error); \(hint ?? Self.usualHint)")
+            let name = ListenerHint.permittedName(for: endpoint, message: error.description)
+            fail("Cannot connect to \(server): \(error); \(name ?? hint ?? Self.usualHint)")
         case .lost(let server, let reason): fail("Lost the connection to \(server): \(reason); reconnecting")
         case .draining: break
         }

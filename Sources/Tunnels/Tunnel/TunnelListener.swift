@@ -424,7 +424,8 @@ package final class TunnelListener {
             $0.field("endpoint-id", endpoint)
             $0.field("addr", connector.target)
             $0.field("err", error.description)
-            if let hint = UpgradeHints.hint(.upstream, status: error.status, message: error.description) { $0.field("hint", hint) }
+            let name = ListenerHint.permittedName(for: endpoint, message: error.description)
+            if let hint = name ?? UpgradeHints.hint(.upstream, status: error.status, message: error.description) { $0.field("hint", hint) }
             if case .wait(let backoff) = action { $0.field("backoff", backoff) }
         }
         let server: String = connector.target
