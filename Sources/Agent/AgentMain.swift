@@ -22,7 +22,7 @@ package enum AgentMain {
         Confinement.hideMemory()
         let outcome: CommandLineOutcome
         do {
-            outcome = try CommandLineParser(Commands.agentProgram)
+            outcome = try CommandLineParser(Commands.agentProgram, columns: ControllingTerminal.outputColumns)
                 .parse(Array(ProgramEnvironment.arguments.dropFirst()), home: HomeFolder(ProgramEnvironment.variables))
         } catch {
             write("\(error)\n", to: 2)
@@ -57,7 +57,7 @@ package enum AgentMain {
         case .serviceInstall:
             show(try ServiceCommand.install(invocation, environment: ProgramEnvironment.variables))
         case .serviceList:
-            show(try ServiceCommand.list())
+            show(try ServiceCommand.list(invocation))
         case .serviceRemove:
             show(try ServiceCommand.remove(invocation.arguments[0]))
         case .serviceRun:
@@ -78,6 +78,8 @@ package enum AgentMain {
             ).run()
         case .benchHTTP:
             try BenchProgram(try load(BenchConfig.self, invocation)) { write($0, to: 1) }.run()
+        case .version:
+            show(Commands.versionText)
         case .completion:
             // The parser took nothing but the names of shells.
             complete(CompletionShell(rawValue: invocation.arguments[0]))

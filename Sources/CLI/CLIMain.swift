@@ -22,7 +22,8 @@ enum CLIMain {
         if let status = HelperMain.run(words) { return status }
         if let answer = Completion.answer(words, in: Commands.piko) { return Output.print(answer) ? 0 : 1 }
         do throws(CommandLineError) {
-            switch try CommandLineParser(Commands.piko).parse(words, home: HomeFolder(ProgramEnvironment.variables)) {
+            let parser = CommandLineParser(Commands.piko, columns: ControllingTerminal.outputColumns)
+            switch try parser.parse(words, home: HomeFolder(ProgramEnvironment.variables)) {
             case .show(let text):
                 return Output.print(text) ? 0 : 1
             case .run(let invocation):
@@ -71,12 +72,13 @@ enum CLIMain {
             case .completion:
                 // The parser took nothing but the names of shells.
                 text = CompletionShell(rawValue: invocation.arguments[0])?.script(for: "piko") ?? ""
+            case .version: text = Commands.versionText
             case .manual:
                 text = try ManualCommand.run(invocation)
             case .serverInfo:
-                text = try ControlCommand.run("info", invocation)
+                text = try ControlCommand.list("info", invocation)
             case .serverWorkers:
-                text = try ControlCommand.run("workers", invocation)
+                text = try ControlCommand.list("workers", invocation)
             case .serverReload:
                 text = try ControlCommand.run(
                     "reload", invocation, [JSONMember("new_workers", .bool(invocation.wantsNewWorkers))],

@@ -9,8 +9,8 @@ enum ClaimCommands {
             Lists the server's routes, then the hosts and ports that agents in the cluster have claimed. A claim is active while its \
             agent is connected, held for seven days after that, and blocked if the configuration no longer permits it.
             """,
-        command: .serverStatusRoutes, flags: StatusConfig.flags(StatusConfig.common),
-        examples: [ExampleSpec("piko server status routes --output table", "Find out who has a host or port:")])
+        command: .serverStatusRoutes, flags: StatusConfig.flags(StatusConfig.ofStatus),
+        examples: [ExampleSpec("piko server status routes", "Find out who has a host or port:")])
 
     fileprivate static let releaseFlags: [FlagSpec] = [
         FlagSpec(name: "host", placeholder: "HOST", help: "Release this host."),

@@ -8,15 +8,15 @@ extension Commands {
         var spec = CommandSpec(name: "piko", summary: agentProgram.summary, details: agentProgram.details)
         spec.firstSteps = [
             ExampleSpec("piko server --domain piko.example.com --acme.accept-terms", "on the server"),
-            ExampleSpec("piko users invite ada", "prints the next line"),
-            ExampleSpec("piko login https://piko.example.com --token TOKEN", "once, on the laptop"),
+            ExampleSpec("piko users invite ada", "prints the login"),
+            ExampleSpec("piko login https://piko.example.com --token TOKEN", "on the laptop"),
             ExampleSpec("piko http 3000", "share port 3000"),
         ]
         spec.subcommands = [ServerCommands.server.listed(under: .operate)] + LoginCommands.all
         spec.subcommands += [agent, kubernetes, NodeCommands.nodes, EventsCommand.events].map { $0.listed(under: .operate) }
         spec.subcommands += [UserCommands.users, TenantCommands.tenants, FleetCommands.fleet].map { $0.listed(under: .access) }
         spec.subcommands += [RuleCommands.rules, RuleCommands.explain].map { $0.listed(under: .access) }
-        spec.subcommands += [forward, token, bench, test, completion, manual].map { $0.listed(under: .rare) }
+        spec.subcommands += [forward, token, bench, test, completion, manual, version].map { $0.listed(under: .rare) }
         return spec
     }()
 

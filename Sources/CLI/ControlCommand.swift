@@ -15,14 +15,20 @@ enum ControlCommand {
     /// The time for a reload or an upgrade: the server's own limits are shorter.
     static let changeTimeMax = Duration.seconds(120)
 
-    /// Asks for what `command` names, with `members` beside it, and prints the result as YAML, or as a table for a terminal.
+    /// Asks for what `command` names, with `members` beside it, and prints the result as YAML.
     static func run(
         _ command: String, _ invocation: Invocation, _ members: [JSONMember] = [], within time: Duration = Questioner.timeMax
     ) throws(CommandFailure) -> String {
         let config = try target(of: invocation)
         let answer = try answer(command, config, members, within: time)
-        let isTable = [.serverInfo, .serverWorkers].contains(invocation.command) && ProgramEnvironment.isTerminal(1)
-        return isTable ? StatusTable.write(answer, keys: "name") : YAML.write(JSONAsYAML.convert(answer, isSorted: false))
+        return YAML.write(JSONAsYAML.convert(answer, isSorted: false))
+    }
+
+    /// The same for a command that only reads, with the formats of `piko server status`.
+    static func list(_ command: String, _ invocation: Invocation) throws(CommandFailure) -> String {
+        let output = Invocation(command: invocation.command, flags: invocation.flags.filter { $0.name == CommonFlags.output.name })
+        let format = try ConfigurationFile.load(StatusConfig.self, output, environment: [:])
+        return StatusCommand.screen(of: try answer(command, try target(of: invocation)), format, invocation.command)
     }
 
     /// The configuration that says where the running server's socket is.

@@ -121,7 +121,7 @@ enum ManualPage {
 
     private static func writeCommand(_ command: CommandSpec, path: [String], given: Given?, _ page: inout ManualText) {
         page.subsection((path + command.arguments.map(\.name)).joined(separator: " "))
-        page.lead(command.details)
+        page.lead(command.summary + "\n\n" + command.details)
         for argument in command.arguments { page.item(argument.name, "", argument.help) }
         if !command.briefFlags.isEmpty {
             for flag in command.briefFlags { page.item(flag.name, "", flag.help) }

@@ -14,7 +14,8 @@ enum ServerCommands {
             ApplyCommand.spec.listed(under: .operate),
             ClusterCommands.newKeys.listed(under: .rare),
             ClusterCommands.recordsKey.listed(under: .rare),
-            AdminKeyCommands.page.listed(under: .access),
+            AdminKeyCommands.ui.listed(under: .access),
+            AdminKeyCommands.page.listed(under: .rare),
             AdminKeyCommands.adminKey.listed(under: .access),
             serverCheck.listed(under: .setUp),
             serverDiagnose.listed(under: .setUp),
@@ -64,16 +65,18 @@ enum ServerCommands {
     static let controlFlags =
         CommonFlags.all + ServerConfig.keys.filter { $0.path == "server.control_socket" }.map(FlagSpec.init)
 
+    private static let output = FlagSpec(name: "output", placeholder: "table|json|yaml|csv", help: "The output format.")
+
     private static let serverInfo = CommandSpec(
         name: "info", summary: "Show what a server on this machine is doing.",
         details: "Asks a running server over its control socket for its version, ports and state. A pipe gets YAML.",
-        command: .serverInfo, flags: controlFlags,
+        command: .serverInfo, flags: [output] + controlFlags,
         examples: [ExampleSpec("piko server info", "Ask the server that uses the default control socket:")])
 
     private static let serverWorkers = CommandSpec(
         name: "workers", summary: "List the worker processes of a server on this machine.",
         details: "Asks a running server over its control socket for its worker processes. A pipe gets YAML.",
-        command: .serverWorkers, flags: controlFlags,
+        command: .serverWorkers, flags: [output] + controlFlags,
         examples: [ExampleSpec("piko server workers", "Ask the server that uses the default control socket:")])
 
     private static let serverReload = CommandSpec(

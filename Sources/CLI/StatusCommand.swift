@@ -18,16 +18,20 @@ enum StatusCommand {
         if config.token.isEmpty, invocation.flags.contains(where: { $0.name == "server.url" }) {
             config.token = try APIClient.key(in: environment)
         }
-        config.url = LocalAdminPort.url(config, invocation)
-        config.controlSocket = LocalAdminPort.socketIfRefused(config, invocation)
+        if config.controlSocket == nil {
+            config.url = LocalAdminPort.url(config, invocation)
+            config.controlSocket = LocalAdminPort.socketIfRefused(config, invocation)
+        } else if invocation.flags.contains(where: { $0.name == "server.url" }) {
+            throw CommandFailure("piko: --server.url can't be combined with --server.control-socket")
+        }
         if !config.isOutputChosen, ProgramEnvironment.isTerminal(1) { config.output = .table }
         let path = try path(of: invocation)
         if config.watch > .zero { return try StatusWatch.run(invocation.command, path, config) }
         do throws(CommandFailure) {
             var warnings = ""
             let value = try answer(invocation.command, path, config, warnings: &warnings)
-            if !warnings.isEmpty { Output.complain(warnings) }
-            return text(of: value, config.output, invocation.command)
+            if !warnings.isEmpty { Output.complain(Listing.wrapped(warnings, columns: config.listingColumns)) }
+            return screen(of: value, config, invocation.command)
         } catch {
             throw CommandFailure("piko: \(config.controlSocket ?? config.url.settingText): \(error.message)")
         }
@@ -77,6 +81,12 @@ enum StatusCommand {
         return .array(
             nodes.filter { config.status.isEmpty || $0["status"]?.string == config.status }
                 .sorted { ($0["id"]?.string ?? "").utf8.lexicographicallyPrecedes(($1["id"]?.string ?? "").utf8) })
+    }
+
+    /// The command's listing at a terminal, and otherwise the chosen format.
+    static func screen(of answer: JSONValue, _ config: StatusConfig, _ command: Command) -> String {
+        if let columns = config.listingColumns, let listing = Listing.of(command) { return listing.text(answer, columns: columns) }
+        return Listing.wrapped(text(of: answer, config.output, command), columns: config.listingColumns)
     }
 
     static func text(of answer: JSONValue, _ format: OutputFormat, _ command: Command? = nil) -> String {

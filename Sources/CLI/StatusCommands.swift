@@ -9,7 +9,8 @@ enum StatusCommands {
             Queries the admin port of a local or remote server and prints the result. Without a command, it shows a summary. \
             Use --forward to query another node of its cluster.
             """,
-        command: .serverStatus, flags: statusFlags, commonFlags: ["server.url", "server.token", "forward", "output", "watch"],
+        command: .serverStatus, flags: statusFlags,
+        commonFlags: ["server.url", "server.token", "server.control-socket", "forward", "output", "watch"],
         examples: [ExampleSpec("piko server status", "Show the cluster's nodes, endpoints and problems:")],
         subcommands: [
             statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers.listed(under: .rare), statusPorts,
@@ -73,7 +74,7 @@ enum StatusCommands {
         command: .serverStatusPorts, flags: statusFlags,
         examples: [ExampleSpec("piko server status ports", "Find a TCP port whose endpoint has no agent:")])
 
-    private static let statusFlags = StatusConfig.flags(StatusConfig.common)
+    private static let statusFlags = StatusConfig.flags(StatusConfig.ofStatus)
 
     static let serverUsage = CommandSpec(
         name: "usage", summary: "Show each tenant's usage across the cluster.",

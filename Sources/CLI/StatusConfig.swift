@@ -1,6 +1,7 @@
 // The configuration of the commands that ask a server's admin port.
 
 import PikoConfig
+import PikoReactor
 import PikoServerSettings
 
 /// How an answer is printed.
@@ -20,7 +21,7 @@ struct StatusConfig: Configuration {
     var tls = ClientTLS()
     /// Sent to a server that asks for tokens; empty: none.
     var token = ""
-    /// Asked in place of the URL, if that port refuses this command.
+    /// Asked in place of the URL, if a flag names it or that port refuses this command.
     var controlSocket: String?
     /// The node that answers; empty: the one that is asked.
     var forward = ""
@@ -32,6 +33,14 @@ struct StatusConfig: Configuration {
     var status = ""
 
     init() {}
+
+    /// Read anew each time, because the window may be resized during `--watch`.
+    var listingColumns: Int? { isOutputChosen ? nil : ControllingTerminal.outputColumns }
+
+    private var socketText: String {
+        get { controlSocket ?? "" }
+        set { controlSocket = newValue.isEmpty ? nil : newValue }
+    }
 
     /// What all of the commands take.
     static let common: [Setting<StatusConfig>] =
@@ -47,7 +56,8 @@ struct StatusConfig: Configuration {
                 "Forward the request to the node with this name."),
             Setting(
                 "output", \.output,
-                "The output format. A terminal gets a table by default. original is the original Piko's YAML, which lists nodes under \"nodes:\"."),
+                "The output format. A terminal gets a table by default. original is the original Piko's YAML, which lists nodes under \"nodes:\"."
+            ),
             Setting(
                 "watch", \.watch, check: { $0 == .zero || $0 >= .milliseconds(100) ? nil : "is below 100ms" },
                 "Repeat at this interval until interrupted, and add rates per second. 0 runs once."),
@@ -57,11 +67,20 @@ struct StatusConfig: Configuration {
     static let ofNodes: [Setting<StatusConfig>] = [
         Setting(
             "status", \.status, placeholder: "active|draining|unreachable|left",
-            check: { ["", "active", "draining", "unreachable", "left"].contains($0) ? nil : "is not a node's status (active, draining, unreachable or left)" },
+            check: {
+                ["", "active", "draining", "unreachable", "left"].contains($0)
+                    ? nil : "is not a node's status (active, draining, unreachable or left)"
+            },
             "Show only nodes with this status: active, draining, unreachable or left.")
     ]
 
-    static let schema = Schema<StatusConfig>(common + ofNodes)
+    /// What `piko server status` and `usage` take.
+    static let ofStatus: [Setting<StatusConfig>] =
+        common + [
+            Setting("server.control_socket", \.socketText, placeholder: "PATH", "Ask this control socket instead of the admin port.")
+        ]
+
+    static let schema = Schema<StatusConfig>(ofStatus + ofNodes)
 
     /// The flags of a command.
     static func flags(_ settings: [Setting<StatusConfig>]) -> [FlagSpec] {

@@ -1,4 +1,4 @@
-// Answers of the admin port as tables for people. A list of objects is a table with a column for each member; of an object the
+// Answers as the full tables of `--output table`. A list of objects is a table with a column for each member; of an object the
 // plain members are lines, and each list or object in it a table below them.
 internal import PikoJSON
 internal import PikoMemory
@@ -29,7 +29,7 @@ enum StatusTable {
     }
 
     /// A value on one line.
-    private static func plain(_ value: JSONValue) -> String {
+    static func plain(_ value: JSONValue) -> String {
         switch value {
         case .object(let members): members.map { "\(Diagnosis.plain($0.name)) \(plain($0.value))" }.joined(separator: ", ")
         case .array(let elements): elements.map(plain).joined(separator: " ")

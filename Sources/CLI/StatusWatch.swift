@@ -20,13 +20,13 @@ enum StatusWatch {
                 let answer = try StatusCommand.answer(command, path, config, warnings: &warnings)
                 let shown = before.map { StatusRates.added(to: answer, since: $0.answer, seconds: (started - $0.at).inSeconds) } ?? answer
                 before = (started, answer)
-                text = StatusCommand.text(of: shown, config.output, command)
+                text = StatusCommand.screen(of: shown, config, command)
             } catch {
-                text = "\(config.url.settingText): \(error.message)\n"
+                text = "\(config.controlSocket ?? config.url.settingText): \(error.message)\n"
             }
             if !isTerminal, config.output != .json { text += "\n" }
             guard isTerminal ? InheritedOutput.replaceScreen(with: text) : Output.print(text) else { return "" }
-            if !warnings.isEmpty { Output.complain(warnings) }
+            if !warnings.isEmpty { Output.complain(Listing.wrapped(warnings, columns: config.listingColumns)) }
             pause.wait(until: started + config.watch)
         }
     }
@@ -85,7 +85,7 @@ enum StatusRates {
 
 extension JSONValue {
     /// A number of either kind.
-    fileprivate var amount: Double? {
+    var amount: Double? {
         switch self {
         case .integer(let number): Double(number)
         case .number(let number): number

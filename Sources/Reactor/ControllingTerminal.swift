@@ -17,9 +17,14 @@ public final class ControllingTerminal {
     public var isForeground: Bool { tcgetpgrp(descriptor.raw) == getpgrp() }
 
     /// The size in characters; 80 by 24 if the terminal does not report one.
-    public var size: (columns: Int, rows: Int) {
+    public var size: (columns: Int, rows: Int) { Self.size(of: descriptor.raw) }
+
+    /// The width of standard output; nil unless that is a terminal.
+    public static var outputColumns: Int? { isatty(1) == 1 ? size(of: 1).columns : nil }
+
+    private static func size(of descriptor: Int32) -> (columns: Int, rows: Int) {
         var window: winsize = winsize()
-        guard unsafe ioctl(descriptor.raw, UInt(TIOCGWINSZ), &window) == 0, window.ws_col > 0, window.ws_row > 0 else { return (80, 24) }
+        guard unsafe ioctl(descriptor, UInt(TIOCGWINSZ), &window) == 0, window.ws_col > 0, window.ws_row > 0 else { return (80, 24) }
         return (Int(window.ws_col), Int(window.ws_row))
     }
 

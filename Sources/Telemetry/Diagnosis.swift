@@ -3,6 +3,7 @@
 internal import PikoBase
 internal import PikoJSON
 internal import PikoMemory
+internal import PikoText
 
 /// The checks of one diagnosis, in order.
 public struct Diagnosis: Sendable {
@@ -48,6 +49,12 @@ public struct Diagnosis: Sendable {
 
     public init() {}
 
+    /// Reads the JSON format, without the times. Nil for any other text.
+    public init?(json text: String) {
+        guard let list = JSONValue(document: Array(text.utf8))?["checks"]?.array else { return nil }
+        checks = list.map { Check($0.text("check"), Verdict(rawValue: $0.text("result")) ?? .note, $0.text("found"), hint: $0.text("hint")) }
+    }
+
     /// Adds a check; one that failed without a hint gets that of the table, if there is one.
     public mutating func add(_ check: Check) {
         var check = check
@@ -70,6 +77,18 @@ public struct Diagnosis: Sendable {
         }
     }
 
+    /// The table for a terminal of that width.
+    public func text(columns: Int) -> String {
+        let rows = checks.map { check in
+            let time = check.time.map { " (\(Self.milliseconds($0)) ms)" } ?? ""
+            let found = (check.found + time).split(separator: "\n").map(Self.plain)
+            let hint = check.hint.isEmpty ? "" : "-> " + Self.plain(check.hint)
+            return FittedTable.Row([[check.verdict.rawValue], [Self.plain(check.name)]], remarks: found + [hint])
+        }
+        let table = FittedTable(titles: ["RESULT", "CHECK"], remarkTitle: "DETAIL", rows: rows, columns: columns)
+        return table.lines.joined(separator: "\n") + "\n" + totals
+    }
+
     private var table: String {
         let width = checks.reduce(0) { max($0, $1.name.count) }
         let isTimed = checks.contains { $0.time != nil }
@@ -84,9 +103,13 @@ public struct Diagnosis: Sendable {
             for more in found.dropFirst() { text += margin + more + "\n" }
             if !check.hint.isEmpty { text += margin + "-> " + Self.plain(check.hint) + "\n" }
         }
+        return text + totals
+    }
+
+    private var totals: String {
         let failures = checks.count { $0.verdict == .fail }
         let warnings = checks.count { $0.verdict == .warn }
-        return text + "\n\(failures) failed, \(warnings) with warnings, \(checks.count { $0.verdict == .ok }) ok\n"
+        return "\n\(failures) failed, \(warnings) with warnings, \(checks.count { $0.verdict == .ok }) ok\n"
     }
 
     private var json: String {

@@ -50,10 +50,6 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
 
     static let refusals: [(String, String)] = [
         ("token", "piko token needs a command: key, create, inspect\nRun \"piko token --help\" for usage."),
-        ("serve", "unknown command \"serve\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
-        ("sevrer --x", "unknown command \"sevrer\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
-        ("xyz", "unknown command \"xyz\"\nRun \"piko --help\" for usage."),
-        ("server chekc", "unknown command \"chekc\"; did you mean \"check\"?\nRun \"piko server --help\" for usage."),
         ("connect db", "PORT is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
         ("connect db --stdio=false", "PORT is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
         ("connect --stdio", "NAME is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
@@ -64,8 +60,6 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         ("agent start x", "unexpected argument \"x\"; piko agent start takes no arguments\nRun \"piko agent start --help\" for usage."),
         ("forward", "ADDR is missing; piko forward takes ADDR ENDPOINT\nRun \"piko forward --help\" for usage."),
         ("forward 3000", "ENDPOINT is missing; piko forward takes ADDR ENDPOINT\nRun \"piko forward --help\" for usage."),
-        ("forward strat", "unknown command \"strat\"; did you mean \"start\"?\nRun \"piko forward --help\" for usage."),
-        ("forward tpc 3000 e", "unknown command \"tpc\"; did you mean \"tcp\"?\nRun \"piko forward --help\" for usage."),
         ("forward 1 2 3", "unexpected argument \"3\"; piko forward takes ADDR ENDPOINT\nRun \"piko forward --help\" for usage."),
         (
             "server --proxy.bind-adr :80",
@@ -87,6 +81,37 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
 
     @Test(arguments: refusals.indices)
     func refuses(row: Int) { #expect(outcome(Self.refusals[row].0) == Self.refusals[row].1) }
+
+    @Test(arguments: [
+        ("serve", "unknown command \"serve\"; did you mean \"server\"?", "piko"),
+        ("sevrer --x", "unknown command \"sevrer\"; did you mean \"server\"?", "piko"),
+        ("xyz", "unknown command \"xyz\"", "piko"),
+        ("server chekc", "unknown command \"chekc\"; did you mean \"check\"?", "piko server"),
+        ("forward strat", "unknown command \"strat\"; did you mean \"start\"?", "piko forward"),
+        ("forward tpc 3000 e", "unknown command \"tpc\"; did you mean \"tcp\"?", "piko forward"),
+    ])
+    func anUnknownCommandListsItsSiblings(words: String, message: String, parent: String) {
+        let text = outcome(words)
+        #expect(text.hasPrefix(message + "\nCommands:\n  ") && text.hasSuffix("\nRun \"\(parent) --help\" for usage."))
+        #expect(text.contains(parent == "piko" ? "login, logout" : " check"))
+    }
+
+    @Test(arguments: [
+        ("users ls", "\"list\""), ("users add", "\"invite\""), ("users rm", "\"revoke\""), ("tenants add", "\"put\""),
+        ("tenants rm", "\"remove\""), ("service uninstall", "\"remove\""), ("nodes add", "invite-node"), ("config check", "agent check"),
+        ("start --all", "--profile default"), ("diagnose", "agent diagnose"), ("server --config=a", "--config.path"),
+        ("http 1 --url a", "--host"), ("http 1 --pooling-enabled", "leave it out"), ("agent start --all", "leave it out"),
+    ])
+    func aHabitGetsAHint(words: String, hint: String) {
+        let line = outcome(words).prefix { $0 != "\n" }
+        #expect(line.hasPrefix("unknown ") && line.contains(hint))
+    }
+
+    @Test(arguments: ["-o json", "-o=json", "-ojson", "--json"])
+    func outputHasShortForms(flag: String) {
+        #expect(outcome("service list \(flag)") == "serviceList output=json")
+        #expect(outcome("logout \(flag)").hasPrefix("unknown flag"))
+    }
 
     @Test(arguments: ["http", "tcp", "tls", "login", "logout", "status", "connect", "server setup"])
     func helpFitsAScreen(command: String) { #expect(outcome("\(command) --help").count { $0 == "\n" } <= 30) }
@@ -121,7 +146,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     @Test(arguments: ["server --help", "server -h", "help server", "server --proxy.timeout 1s -h"])
     func helpOfServer(words: String) {
         let help = outcome(words)
-        #expect(help.hasPrefix("Runs a Piko server. Agents connect"))
+        #expect(help.hasPrefix("Run a server, or ask a running one.\n\nRuns a Piko server. Agents connect"))
         #expect(help.contains("\nUsage:\n  piko server [flags]\n  piko server COMMAND\n"))
         #expect(help.contains("\n  check         Check a configuration and show what would run.\n"))
         #expect(help.contains("\n  --proxy.bind-addr ADDRESS\n      The address to listen on for clients."))

@@ -38,7 +38,7 @@ import Testing
     func offers(row: Int) { #expect(words(Self.rows[row].0) == Self.rows[row].1, "\(Self.rows[row].0)") }
 
     @Test func theAgentAloneHasItsOwnPart() {
-        #expect(words("", of: Commands.agentProgram) == "login logout status http tcp tls udp connect service agent forward bench completion")
+        #expect(words("", of: Commands.agentProgram) == "login logout status http tcp tls udp connect service agent forward bench completion version")
         #expect(words("agent http e 1 --acc", of: Commands.agentProgram).hasPrefix("--access-log.level --access-log.disable"))
         #expect(Completion.answer(["complete-words", "b"], in: Commands.agentProgram) == "words\nbench\tMeasure a server\n")
     }

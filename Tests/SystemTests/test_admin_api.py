@@ -348,7 +348,7 @@ def test_the_commands_for_users(site):
     (row,) = csv.DictReader(io.StringIO(users("list", "--search", "carol", "--output", "csv")))
     assert (row["note"], row["reach"]) == ("'" + note, "ada-db pump-*")
     terminal = Terminal("users", "list", "--search", "carol", *site.control)
-    terminal.wait(r"NAME +STATE .*\ncarol +offline +ada-db pump-\* .*" + re.escape(note))
+    terminal.wait(r"NAME +STATE .*\ncarol +offline .* ada-db pump-\* .*" + re.escape(note))
     assert terminal.process.wait(DEADLINE) == 0
     assert json.loads(users("change", "carol", "--reach", ""))["reach"] == []
     for verb, is_admitted in [("suspend", False), ("resume", True), ("revoke", False)]:

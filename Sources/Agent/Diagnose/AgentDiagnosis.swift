@@ -61,10 +61,12 @@ final class AgentDiagnosis {
             let diagnosis = try AgentDiagnosis(
                 config, environment: ProxyEnvironment(variables), registers: !invocation.isWithoutRegistration)
             report = diagnosis.run()
+            if let hint = UnusedLogin.hint(invocation, config, environment: variables) { report.add("login", .note, "not used", hint: hint) }
         } catch {
             report.add("configuration", .fail, "\(error)")
         }
-        return (report.text(format), report.isGood ? 0 : 1)
+        let fitted = invocation.listingColumns(terminal: ControllingTerminal.outputColumns).map { report.text(columns: $0) }
+        return (fitted ?? report.text(format), report.isGood ? 0 : 1)
     }
 
     /// Goes through all steps.

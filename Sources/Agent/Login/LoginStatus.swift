@@ -26,8 +26,17 @@ struct LoginStatus {
         let canReach = !server.forwardURL.isEmpty && profile.files[.clientToken] != nil && share["error"] == nil
         let reach = canReach ? try status.rights(.clientToken, at: server.forwardURL) : nil
         let answer = JSONValue(fields: ["profile": .string(profile.name), "server": .string(server.url), "share": share, "reach": reach])
-        let text = (try? invocation.diagnosisOutput()) == "json" ? answer.documentText + "\n" : LoginStatusText.make(answer)
+        let columns = invocation.listingColumns(terminal: ControllingTerminal.outputColumns)
+        let isJSON = (try? invocation.diagnosisOutput()) == "json"
+        let text = isJSON ? answer.documentText + "\n" : LoginStatusText.make(answer, columns: columns)
         return (text, share["error"] == nil && reach?["error"] == nil ? 0 : 1)
+    }
+
+    /// The user's endpoints as the server lists them. Empty if it can't be asked.
+    static func online(profile name: String, environment: [String: String]) -> [JSONValue] {
+        guard let profile = try? Login.find(name, environment: environment) else { return [] }
+        let share = try? LoginStatus(profile: profile, environment: environment).rights(.agentToken, at: profile.server.url)
+        return share?.items("online") ?? []
     }
 
     /// What the server says about one token. If it can't say, the token's own claims.

@@ -6,7 +6,8 @@ internal import PikoText
 
 /// The layout.
 enum LoginStatusText {
-    static func make(_ status: JSONValue) -> String {
+    /// `columns`: the terminal's width; nil keeps each fact and each endpoint on one line.
+    static func make(_ status: JSONValue, columns: Int? = nil) -> String {
         let (share, reach) = (status["share"] ?? .null, status["reach"] ?? .null)
         func list(_ value: JSONValue?) -> String { (value?.allStrings ?? []).joined(separator: ", ") }
         let facts: [(String, String)] = [
@@ -15,28 +16,39 @@ enum LoginStatusText {
             ("May share", list(share["endpoints"])), ("Own hosts", list(share["hosts"])), ("Own ports", list(share["ports"])),
             ("May reach", list(reach["endpoints"])), ("Problem", share.text("error") + reach.text("error")),
         ]
-        var lines = facts.filter { !$0.1.isEmpty }.map { TerminalText.pad($0.0, 11) + $0.1 }
-        if share["error"] == nil { lines += [""] + online(share, reach, profile: status.text("profile")) }
+        var lines = facts.filter { !$0.1.isEmpty }.flatMap {
+            TextLayout.wrap(TerminalText.safe($0.1), after: TerminalText.pad($0.0, 11), columns: columns ?? .max)
+        }
+        if share["error"] == nil { lines += [""] + online(share, reach, profile: status.text("profile"), columns: columns) }
         return lines.map { TerminalText.safe($0) + "\n" }.joined()
     }
 
-    private static func online(_ share: JSONValue, _ reach: JSONValue, profile: String) -> [String] {
+    private static func online(_ share: JSONValue, _ reach: JSONValue, profile: String, columns: Int?) -> [String] {
         guard share.text("source") == "server" else { return ["This is what your token says. The server does not list what is online."] }
         let (own, reachable) = (share["online"]?.array ?? [], reach["online"]?.array ?? [])
         let rows = own + reachable.filter { row in !own.contains { $0["name"] == row["name"] } }
         let isWhole = share["complete"] == .bool(true) && (reach == .null || reach["complete"] == .bool(true))
-        if rows.isEmpty { return [isWhole ? "Nothing is online." : "The server can't list what is online now. Try again."] }
-        let width = rows.reduce(6) { max($0, $1.text("name").count) } + 2
-        let lines = rows.map { row in
+        let nothing = "Nothing is online." + (columns == nil ? "" : " Share a service with: piko http PORT")
+        if rows.isEmpty { return [isWhole ? nothing : "The server can't list what is online now. Try again."] }
+        let shown = rows.map { row in
             let name = row.text("name")
             // Another user may have chosen the name, and the command is meant to be pasted.
             let word = !name.hasPrefix("-") && name.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_.") } ? name : "NAME"
             let flags = (row["udp"] == .bool(true) ? " --udp" : "") + (profile == "default" ? "" : " --profile \(profile)")
             let address = row["url"]?.string ?? (reach == .null ? "-" : "piko connect \(word) PORT\(flags)")
-            let others = otherAddresses(row).joined(separator: ", ")
-            return TerminalText.pad(name, width) + address + (others.isEmpty ? "" : "  (also at \(others))")
+            return OnlineTable.Row(name: name, address: address, otherAddresses: otherAddresses(row))
         }
-        return [TerminalText.pad("ONLINE", width) + "ADDRESS"] + lines + (isWhole ? [] : ["More endpoints may be online."])
+        let lines = columns.map { OnlineTable.lines(shown, columns: $0) } ?? unwrapped(shown)
+        return lines + (isWhole ? [] : ["More endpoints may be online."])
+    }
+
+    private static func unwrapped(_ rows: [OnlineTable.Row]) -> [String] {
+        let width = rows.reduce(6) { max($0, $1.name.count) } + 2
+        let lines = rows.map { row in
+            let others = row.otherAddresses.joined(separator: ", ")
+            return TerminalText.pad(row.name, width) + row.address + (others.isEmpty ? "" : "  (also at \(others))")
+        }
+        return [TerminalText.pad("ONLINE", width) + "ADDRESS"] + lines
     }
 
     private static func otherAddresses(_ row: JSONValue) -> [String] {

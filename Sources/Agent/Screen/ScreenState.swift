@@ -57,6 +57,26 @@ struct ScreenState {
         if listeners.count > Self.listenersMax {
             facts.append(Fact("More", "\(listeners.count - Self.listenersMax) listeners are not shown"))
         }
+        return facts + remarks
+    }
+
+    /// The facts that go with `rows`.
+    var summary: [Fact] { [status] + remarks }
+
+    /// Every listener, with all its addresses.
+    var rows: [OnlineTable.Row] {
+        listeners.map { listener in
+            // Only the server knows whether an unguarded TCP or UDP endpoint without an address has a public port.
+            let knowsAccess = listener.isHTTP || !listener.guards.isEmpty || !listener.addresses.isEmpty
+            let notes = knowsAccess ? access(to: listener).map { "\($0.label): \($0.text)" } : []
+            return OnlineTable.Row(
+                name: listener.endpoint, address: listener.isConnected() ? address(of: listener).text : "not connected",
+                otherAddresses: Array(listener.addresses.dropFirst()), notes: notes)
+        }
+    }
+
+    private var remarks: [Fact] {
+        var facts: [Fact] = []
         if let inspectorURL { facts.append(Fact("Inspector", inspectorURL)) }
         if let failure: String = listeners.lazy.compactMap(\.failure).first { facts.append(Fact("Problem", failure, .bad)) }
         for (host, reason) in listeners.flatMap(\.uncertifiedHosts).filter({ !$0.reason.isEmpty }).prefix(Self.listenersMax) {

@@ -3,6 +3,7 @@
 internal import Glibc
 internal import PikoBase
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoReactor
 
 /// `install`, `list` and `remove` return the text to print.
@@ -28,11 +29,13 @@ enum ServiceCommand {
         }
     }
 
-    static func list() throws(ProgramError) -> String {
+    static func list(_ invocation: Invocation) throws(ProgramError) -> String {
         try requireSystemd()
         let shares = InstalledShare.all
+        if (try? invocation.diagnosisOutput()) == "json" { return JSONValue.array(shares.map(document)).documentText + "\n" }
         if shares.isEmpty { return "No share is installed. Add one with: sudo piko service install http NAME PORT\n" }
-        return shares.map(summary).joined(separator: "\n")
+        let columns = invocation.listingColumns(terminal: ControllingTerminal.outputColumns)
+        return shares.map { summary(of: $0, columns: columns) }.joined(separator: "\n")
     }
 
     static func remove(_ name: String) throws(ProgramError) -> String {
@@ -57,7 +60,7 @@ enum ServiceCommand {
     private static func parse(_ words: [String], home: HomeFolder) throws(ProgramError) -> CommandLineOutcome {
         let outcome: CommandLineOutcome
         do {
-            outcome = try CommandLineParser(Commands.agentProgram).parse(words, home: home)
+            outcome = try CommandLineParser(Commands.agentProgram, columns: ControllingTerminal.outputColumns).parse(words, home: home)
         } catch {
             throw ProgramError(error.description, status: 2)
         }
@@ -74,10 +77,12 @@ enum ServiceCommand {
         try share.create(unit: text, environment: unit.environmentText)
         do throws(ProgramError) {
             try share.start()
-            let report = try waitUntilOnline(share)
+            var report = try waitUntilOnline(share)
+            let columns = ControllingTerminal.outputColumns
+            if columns != nil, let profile = report.profile { report.addPublicPorts(from: online(profile: profile, user: unit.user)) }
             return """
                 Installed \(share.name). It runs as \(unit.user), now and after each boot.
-                \(report.text)
+                \(report.text(columns: columns))
                 \(ShareReport.line("Log", "sudo journalctl -u \(share.identifier)"))
                 \(ShareReport.line("Remove", "sudo piko service remove \(share.name)"))
 
@@ -85,6 +90,17 @@ enum ServiceCommand {
         } catch {
             try share.remove()
             throw ProgramError("\(share.name) did not come online as the user \(unit.user), so nothing was installed:\n\(error)")
+        }
+    }
+
+    /// Asks as the user, so that a link in the login's folder can't make root send one of its own files.
+    private static func online(profile: String, user: String) -> [JSONValue] {
+        guard let home = HomeFolders.home(ofUser: user) else { return [] }
+        var environment = ProgramEnvironment.variables
+        environment["HOME"] = home
+        return FileAccess.asOwner(of: home) { () -> [JSONValue] in
+            guard user == "root" || ProgramEnvironment.userIdentifier != 0 else { return [] }
+            return LoginStatus.online(profile: profile, environment: environment)
         }
     }
 
@@ -107,9 +123,18 @@ enum ServiceCommand {
         }
     }
 
-    private static func summary(of share: InstalledShare) -> String {
+    private static func document(of share: InstalledShare) -> JSONValue {
+        let report = share.report
+        let state = report?.state.rawValue ?? (share.property("ActiveState") == "active" ? "running" : "stopped")
+        return JSONValue(fields: [
+            "name": .string(share.name), "user": .string(share.property("User")), "state": .string(state),
+            "endpoints": .array(report?.rows.map(\.json) ?? []),
+        ])
+    }
+
+    private static func summary(of share: InstalledShare, columns: Int?) -> String {
         let heading = "\(share.name) (user \(share.property("User")))"
-        if let report = share.report { return "\(heading)\n\(report.text)\n" }
+        if let report = share.report { return "\(heading)\n\(report.text(columns: columns))\n" }
         let isRunning = share.property("ActiveState") == "active"
         let status = isRunning ? "running" : "not running; see sudo journalctl -u \(share.identifier)"
         return "\(heading)\n\(ShareReport.line("Status", status))\n"

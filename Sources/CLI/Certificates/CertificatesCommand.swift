@@ -29,7 +29,9 @@ enum CertificatesCommand {
             JSONValue.object(["name", "state", "days_left", "next_attempt", "last_error"].map { JSONMember($0, row[$0] ?? .null) })
         }
         let hidden = answer.number("total") - Int64(rows.count)
-        return StatusTable.write(.array(table), keys: "name") + (hidden > 0 ? "and \(hidden) more\n" : "")
+        let listing = Listing(["name", "state", "days_left", "next_attempt"], remark: "last_error")
+        let fitted = invocation.listingColumns(terminal: ControllingTerminal.outputColumns).map { listing.text(.array(table), columns: $0) }
+        return (fitted ?? StatusTable.write(.array(table), keys: "name")) + (hidden > 0 ? "and \(hidden) more\n" : "")
     }
 
     /// `asksAnyServer`: the running server may have other settings than these.

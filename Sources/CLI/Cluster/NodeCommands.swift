@@ -28,6 +28,8 @@ enum NodeCommands {
             return command.print(try command.client.call(.delete, command.path(in: "nodes")), saying: "Removed \(command.name).")
         }
         let columns = ["host", "id", "state", "gossip_addr", "proxy_addr", "version", "last_seen"]
-        return try command.printList("nodes", columns: columns, ifEmpty: "No nodes.")
+        let listing = Listing(["host", "state", "id", "version", "last_seen"])
+        return try command.printList(
+            "nodes", columns: columns, listing: listing, ifEmpty: "No nodes. Add one with: piko server invite-node")
     }
 }

@@ -8,6 +8,7 @@ internal import PikoHelpers
 internal import PikoReactor
 internal import PikoServerSettings
 internal import PikoJSON
+internal import PikoTelemetry
 
 /// Both sides of a `SelfCheck`.
 enum CheckDelegation {
@@ -20,6 +21,10 @@ enum CheckDelegation {
     /// Prints the result and returns the exit status.
     static func run(_ kind: SelfCheck.Kind, _ invocation: Invocation) -> Int32 {
         if request != nil { return tellServer(runHere(kind, invocation)) }
+        // The server does not know this terminal, so it sends JSON.
+        let columns = kind == .diagnose ? invocation.listingColumns(terminal: ControllingTerminal.outputColumns) : nil
+        var invocation = invocation
+        if columns != nil { invocation.flags.append(FlagValue(name: CommonFlags.output.name, value: "json")) }
         let outcome: SelfCheck.Outcome
         do throws(CommandFailure) {
             outcome = try askServer(kind, invocation) ?? runHere(kind, invocation)
@@ -28,7 +33,8 @@ enum CheckDelegation {
             outcome = runHere(kind, invocation, warning: invocation.configPath == nil ? warning : nil)
         }
         Output.complain(outcome.complaint)
-        return Output.print(outcome.output) ? outcome.status : 1
+        let fitted = columns.flatMap { Diagnosis(json: outcome.output)?.text(columns: $0) }
+        return Output.print(fitted ?? outcome.output) ? outcome.status : 1
     }
 
     private static func runHere(_ kind: SelfCheck.Kind, _ invocation: Invocation, warning: String? = nil) -> SelfCheck.Outcome {

@@ -103,12 +103,14 @@ enum FleetCommand {
 
     private static func answer(_ invocation: Invocation, _ config: FleetToolConfig) throws(CommandFailure) -> (String, isGood: Bool) {
         let (client, format) = (FleetClient(config), config.status.output)
+        let columns = invocation.listingColumns(terminal: ControllingTerminal.outputColumns)
         switch invocation.command {
         case .fleetApply:
             var rollout = try Rollout(file: invocation.arguments[0], config)
             let (rows, isGood) = try rollout.start()
             // The summary has counted the others.
             let shown = format == .table ? rows.filter { ["failed", "offline", "not allowed"].contains($0.text("result")) } : rows
+            if let columns { return (Listing(["device", "result"], remark: "detail").text(.array(shown), columns: columns), isGood) }
             return (shown.isEmpty ? "" : StatusCommand.text(of: .array(format == .csv ? shown.map(\.visible) : shown), format), isGood)
         case .fleetShow:
             return (StatusCommand.text(of: try find(invocation, client, config).details, format == .table ? .yaml : format), true)
@@ -123,8 +125,16 @@ enum FleetCommand {
             return ("", client.missing.isEmpty)
         default:
             let rows = try list(client, config)
+            if let columns { return (listing(config).text(.array(rows), columns: columns), true) }
             return (rows.isEmpty && format == .table ? "no devices\n" : StatusCommand.text(of: .array(rows), format), true)
         }
+    }
+
+    private static func listing(_ config: FleetToolConfig) -> Listing {
+        var fields: [ListingField] = ["name", "status", "tenant"]
+        if config.expiresWithin > .zero { fields.append("token_expires") }
+        fields += ["last_seen", "version", "host", ListingField("endpoints", kind: .words), ListingField("labels", kind: .words)]
+        return Listing(fields, ifEmpty: "No devices found. Make a token that enrols them with: piko fleet key")
     }
 
     /// A row for each device that matches, sorted by key.

@@ -1,4 +1,4 @@
-// `piko server admin-key` and `piko server page`: credentials for the API.
+// `piko server admin-key` and `piko server ui`: credentials for the API.
 
 import PikoConfig
 import PikoDocuments
@@ -22,13 +22,20 @@ enum AdminKeyCommands {
         ], isLocal: true, ExampleSpec("piko server admin-key billing > billing.key", "Make a key for a program:"),
         ExampleSpec("piko server admin-key --revoke billing", "End it:"))
 
-    static let page = ManageCommand.spec(
-        "page", "Print a link to the web page that may make changes.",
-        "The link holds an admin key, so keep it private. piko server admin-key --revoke page ends all such links.",
-        flags: [ManageCommand.expires("link", "8h")], isLocal: true, ExampleSpec("piko server page", "Get a link for today's work:"))
+    static let ui = ManageCommand.spec(
+        "ui", "Print a link to the web UI that may make changes.",
+        "The link holds an admin key, so keep it private. piko server admin-key --revoke page revokes all such links.",
+        flags: [ManageCommand.expires("link", "8h")], isLocal: true, ExampleSpec("piko server ui", "Get a link for today's work:"))
+
+    static let page: CommandSpec = {
+        var spec = ui
+        spec.name = "page"
+        spec.summary = "Another name for piko server ui."
+        return spec
+    }()
 
     static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
-        if command.verb == "page" { return try link(command) }
+        if [ui.name, page.name].contains(command.verb) { return try link(command) }
         let (path, revokes) = (command.path(in: "admin-keys"), try command.value("revoke") ?? false)
         if revokes {
             if command.name.isEmpty { throw CommandFailure("piko: --revoke needs a NAME; list the keys with piko server admin-key") }
@@ -36,7 +43,9 @@ enum AdminKeyCommands {
         }
         if command.name.isEmpty || command.name == "list" {
             return try command.printList(
-                "admin-keys", columns: ["name", "id", "created", "expires"], ifEmpty: "No keys. Make one with: piko server admin-key NAME")
+                "admin-keys", columns: ["name", "id", "created", "expires"],
+                listing: Listing(["name", "id", "created", ListingField("expires", kind: .expiry)]),
+                ifEmpty: "No keys. Make one with: piko server admin-key NAME")
         }
         let answer = try command.client.call(.post, path, try command.lifetime(usual: .zero).json)
         let made = NewAdminKey(answer)

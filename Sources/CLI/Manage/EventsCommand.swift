@@ -13,6 +13,8 @@ import PikoWire
 enum EventsCommand {
     private static let usualLimit = 200
     private static let pageSize = 500
+    private static let listing = Listing(
+        [ListingField("time", "Time (UTC)", kind: .exactTime), "subject", "event"], remark: ListingField("detail", kind: .sentenceWithJSON))
 
     static let events = ManageCommand.spec(
         "events", "Show outages, problems and changes.",
@@ -37,9 +39,10 @@ enum EventsCommand {
         let found = try fetch(command, since: since)
         let table = EventTable(page: found, since: since)
         let rows = command.format == .table ? table.rows : found.items.reversed().map { $0.json }
-        let status = command.print(rows: rows, columns: ["time", "subject", "event", "detail"], ifEmpty: table.textWithoutRows)
+        let columns = ["time", "subject", "event", "detail"]
+        let status = command.print(rows: rows, columns: columns, listing: listing, ifEmpty: table.textWithoutRows)
         if command.format == .table, found.items.isEmpty, isNameUnknown(command) {
-            Output.complain("The whole history has no event with that name. A tenant's endpoint is written TENANT/ENDPOINT.\n")
+            Output.complain("The whole history has no event with that name.\nA tenant's endpoint is written TENANT/ENDPOINT.\n")
         }
         if found.next != nil { Output.complain("There are earlier events. To see them, raise --limit.\n") }
         for node in Set(found.missingNodes).sorted().map(HostNames(command.client).label) {

@@ -144,21 +144,25 @@ struct ManageCommand {
 
     var format: OutputFormat { chosenFormat ?? (ProgramEnvironment.isTerminal(1) ? .table : .json) }
 
-    /// Prints a whole collection. A table has only the columns, from each item's `tableRow`.
+    var listingColumns: Int? { invocation.listingColumns(terminal: ControllingTerminal.outputColumns) }
+
+    /// Prints a whole collection. A table has only the columns, from each item's `tableRow`. `listing` ranks them for a terminal.
     func printList(
-        _ collection: String, columns: [String], ifEmpty hint: String, tableRow: (JSONValue) -> JSONValue = { $0 }
+        _ collection: String, columns: [String], listing: Listing, ifEmpty hint: String, tableRow: (JSONValue) -> JSONValue = { $0 }
     ) throws(CommandFailure) -> Int32 {
         let query = Self.listFlags.compactMap { flag in text(flag.name)?.string.map { (flag.name, $0) } }
         let items = try client.list(collection, query)
         return print(
-            rows: format == .table ? items.map(tableRow) : items, columns: columns, ifEmpty: query.isEmpty ? hint : "Nothing matches.")
+            rows: format == .table ? items.map(tableRow) : items, columns: columns, listing: listing,
+            ifEmpty: query.isEmpty ? hint : "Nothing matches.")
     }
 
-    func print(rows: [JSONValue], columns: [String], ifEmpty hint: String) -> Int32 {
+    func print(rows: [JSONValue], columns: [String], listing: Listing, ifEmpty hint: String) -> Int32 {
         var rows = rows
         if format == .table {
-            if rows.isEmpty { return finish(hint + "\n") }
+            if rows.isEmpty { return finish(Listing.wrapped(hint, columns: listingColumns) + "\n") }
             rows = rows.map { row in .object(columns.map { JSONMember($0, row[$0] ?? .null) }) }
+            if let listingColumns { return finish(listing.text(.array(rows), columns: listingColumns)) }
         }
         return finish(StatusCommand.text(of: .array(format == .table || format == .csv ? rows.map(Self.flat) : rows), format))
     }
@@ -168,7 +172,7 @@ struct ManageCommand {
         guard format == .table else { return finish(StatusCommand.text(of: answer, format), answer) }
         let nodes = Receipt(answer).nodes?.confirmed ?? []
         let shown = answer.allMembers.filter { !["nodes", "warnings", "revision"].contains($0.name) && $0.value != .null }
-        var text = sentence.map { $0 + "\n" } ?? StatusCommand.text(of: .object(shown), .yaml)
+        var text = sentence.map { Listing.wrapped($0, columns: listingColumns) + "\n" } ?? StatusCommand.text(of: .object(shown), .yaml)
         for line in Receipt(answer).report?.lines ?? [] { text += VisibleText.escaping(line) + "\n" }
         if let hint { text += hint + "\n" }
         return finish(text + (nodes.count > 1 ? "These nodes have the change: \(HostNames(client).list(nodes)).\n" : ""), answer)

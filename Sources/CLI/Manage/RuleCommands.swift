@@ -72,7 +72,8 @@ enum RuleCommands {
             return try command.change(.delete, command.path(in: "rules")) { _ in "Removed the rule for \(name)." }
         default:
             let hint = "No rules. Protect an endpoint with: piko rules add ENDPOINT --require-token"
-            return try command.printList("rules", columns: ["match", "source", "summary"], ifEmpty: hint)
+            let listing = Listing(["match", "source"], remark: "summary")
+            return try command.printList("rules", columns: ["match", "source", "summary"], listing: listing, ifEmpty: hint)
         }
     }
 

@@ -87,6 +87,7 @@ enum TenantCommands {
         case "list":
             return try command.printList(
                 "tenants", columns: ["name", "state", "endpoints_online", "domains", "read_only", "note"],
+                listing: Listing(["name", "state", ListingField("endpoints_online", "Online"), "domains", "note"]),
                 ifEmpty: "No tenants. Add one with: piko tenants put NAME")
         case "put": return try put(command, path)
         case "token": return try token(command, path)

@@ -28,9 +28,11 @@ enum TenantTokenCommands {
 
     static func list(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let status = try command.printList(
-            path + "/tokens", columns: ["id", "role", "holder", "endpoints", "made", "expires", "state"], ifEmpty: "No tokens are listed."
+            path + "/tokens", columns: ["id", "role", "holder", "endpoints", "made", "expires", "state"],
+            listing: Listing(["id", "state", "role", "holder", "expires", "endpoints"]),
+            ifEmpty: "No tokens are listed. Make one with: piko tenants token \(VisibleText.escaping(command.name))"
         ) { row(ListedToken($0)) }
-        Output.complain(gaps + "\n")
+        Output.complain(Listing.wrapped(gaps, columns: command.listingColumns) + "\n")
         return status
     }
 

@@ -61,6 +61,7 @@ enum UserCommands {
         case "list":
             return try command.printList(
                 "users", columns: ["name", "state", "online", "reach", "last_seen", "expires", "token_expires", "note"],
+                listing: Listing(["name", "state", "online", "last_seen", "expires", "reach", "note"]),
                 ifEmpty: "No users. Invite one with: piko users invite NAME")
         case "invite": return try invite(command, path)
         case "change":

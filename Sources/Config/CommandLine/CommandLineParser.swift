@@ -86,6 +86,9 @@ public struct Invocation: Equatable, Sendable {
         return value
     }
 
+    /// The width to fit a listing to. Nil for a pipe and with `--output`, because scripts rely on those layouts.
+    package func listingColumns(terminal: Int?) -> Int? { flags.contains { $0.name == CommonFlags.output.name } ? nil : terminal }
+
     /// Whether environment variables are put into the file.
     public var expandsEnvironment: Bool {
         flags.last { $0.name == CommonFlags.expandEnvironment.name }?.value == "true"
@@ -105,13 +108,15 @@ public struct CommandLineError: Error, Equatable, Sendable, CustomStringConverti
     public var message: String
     /// The command whose help tells more: "piko server".
     public var helpCommand: String
+    /// Lines that list what could stand in place of an unknown command.
+    var choices: [String] = []
 
     public init(message: String, helpCommand: String) {
         self.message = VisibleText.escaping(message)
         self.helpCommand = helpCommand
     }
 
-    public var description: String { "\(message)\nRun \"\(helpCommand) --help\" for usage." }
+    public var description: String { ([message] + choices + ["Run \"\(helpCommand) --help\" for usage."]).joined(separator: "\n") }
 }
 
 /// Understands command lines of one tree of commands.
@@ -119,16 +124,19 @@ public struct CommandLineParser: Sendable {
     private let root: CommandSpec
     /// The words before the root's own name when the tree is a part of a larger one.
     private let parents: [String]
+    private let help: HelpText
 
     /// A parser for the tree. `parents` are the words that stand before the root in help: ["piko"] for `piko server`.
-    public init(_ root: CommandSpec, parents: [String] = []) {
+    /// `columns`: the width of the terminal, if help goes to one.
+    public init(_ root: CommandSpec, parents: [String] = [], columns: Int? = nil) {
+        help = HelpText(columns: columns)
         self.root = root
         self.parents = parents
     }
 
     /// Understands the words after the program's name.
     public func parse(_ arguments: [String], home: HomeFolder = HomeFolder()) throws(CommandLineError) -> CommandLineOutcome {
-        var words = Words(path: parents + [root.name], command: root, rest: arguments[...])
+        var words = Words(path: parents + [root.name], command: root, rest: arguments[...], help: help)
         words.wantsHelp = arguments.isEmpty && root.command == nil
         if words.rest.first == "help" && !root.subcommands.isEmpty {
             words.rest.removeFirst()
@@ -140,12 +148,12 @@ public struct CommandLineParser: Sendable {
             } else if word == "--" {
                 words.flagsEnded = true
             } else {
-                if word == "--version" || word == "-v" { return .show("piko version \(BuildInfo.version)\n") }
+                if word == "--version" || word == "-v" { return .show(Commands.versionText) }
                 if word == "--help-all" { words.wantsAll = true }
                 if ["--help", "-h", "--help-all"].contains(word) { words.wantsHelp = true } else { try words.takeFlag(word) }
             }
         }
-        if words.wantsHelp { return .show(HelpText.make(words.command, path: words.path, showsAll: words.wantsAll)) }
+        if words.wantsHelp { return .show(help.make(words.command, path: words.path, showsAll: words.wantsAll)) }
         words.expandPaths(home)
         return .run(try words.invocation())
     }
@@ -164,8 +172,10 @@ private struct Words {
     var wantsHelp = false
     var wantsAll = false
     var flagsEnded = false
+    private let help: HelpText
 
-    init(path: [String], command: CommandSpec, rest: ArraySlice<String>) {
+    init(path: [String], command: CommandSpec, rest: ArraySlice<String>, help: HelpText) {
+        self.help = help
         self.path = path
         self.command = command
         self.rest = rest
@@ -194,9 +204,32 @@ private struct Words {
     private func tooManyArguments() -> CommandLineError {
         let names = command.subcommands.map(\.name)
         if !names.isEmpty && (command.arguments.isEmpty || NearestName.find(arguments[0], among: names) != nil) {
-            return failure("unknown command \"\(arguments[0])\"\(NearestName.hint(for: arguments[0], among: names))")
+            return unknownCommand(arguments[0])
         }
         return failure("unexpected argument \"\(arguments[arguments.count - 1])\"; \(expectation)")
+    }
+
+    private func unknownCommand(_ word: String) -> CommandLineError {
+        let names = command.subcommands.map(\.name)
+        let habit = Habits.hint(forCommand: word, path: path, among: names).map { "; " + $0 }
+        var error = failure("unknown command \"\(word)\"" + (habit ?? NearestName.hint(for: word, among: names)))
+        error.choices = ["Commands:"] + help.wrap(names.joined(separator: ", "), indent: 2)
+        return error
+    }
+
+    private func unknownFlag(_ word: String) -> CommandLineError {
+        let names = knownFlags.map(\.name)
+        let habit = Habits.hint(forFlag: word, among: names).map { "; " + $0 }
+        let name = String(word.drop { $0 == "-" })
+        return failure("unknown flag \"\(word)\"" + (habit ?? NearestName.hint(for: name, among: names, prefix: "--")))
+    }
+
+    /// The long form of `--json`, `-o`, `-o=FORMAT` and `-oFORMAT`, where `--output` exists.
+    private func outputFlag(for word: String) -> String? {
+        guard word == "--json" || word.hasPrefix("-o") && !word.hasPrefix("-out") else { return nil }
+        guard knownFlags.contains(where: { $0.name == CommonFlags.output.name }) else { return nil }
+        if word == "--json" { return "--output=json" }
+        return word == "-o" ? "--output" : "--output=\(word.dropFirst(word.hasPrefix("-o=") ? 3 : 2))"
     }
 
     private var expectation: String {
@@ -206,16 +239,13 @@ private struct Words {
 
     /// `--name`, `--name=value` or `--name value`.
     mutating func takeFlag(_ word: String) throws(CommandLineError) {
-        if !word.hasPrefix("--") {
-            let hint = NearestName.find(String(word.dropFirst()), among: knownFlags.map(\.name))
-            throw failure("unknown flag \"\(word)\"\(hint.map { "; did you mean \"--\($0)\"?" } ?? "")")
-        }
+        let word = outputFlag(for: word) ?? word
+        if !word.hasPrefix("--") { throw unknownFlag(word) }
         let body = word.dropFirst(2)
         let name = String(body.prefix { $0 != "=" })
         let attached = body.utf8.count > name.utf8.count ? String(body.dropFirst(name.count + 1)) : nil
         guard let flag = ownFlag(name) ?? knownFlags.first(where: { $0.name == name }) else {
-            let hint = NearestName.hint(for: name, among: knownFlags.map(\.name), prefix: "--")
-            throw failure("unknown flag \"--\(name)\"\(hint)")
+            throw unknownFlag("--" + name)
         }
         if flag.isTruth {
             let value = attached ?? "true"
@@ -267,8 +297,8 @@ private struct Words {
         let needed = !isStdio ? command.arguments.count(where: { !$0.isOptional }) : action == .connect ? 1 : 0
         if isStdio, let extra = arguments.dropFirst(needed).first { throw failure("unexpected argument \"\(extra)\"; --stdio takes only the endpoint") }
         if arguments.count < needed, !command.omitsEndpoint(arguments) {
-            if let first = arguments.first, let near = NearestName.find(first, among: command.subcommands.map(\.name)) {
-                throw failure("unknown command \"\(first)\"; did you mean \"\(near)\"?")
+            if let first = arguments.first, NearestName.find(first, among: command.subcommands.map(\.name)) != nil {
+                throw unknownCommand(first)
             }
             let missing = command.arguments[arguments.count].name
             throw failure("\(missing) is missing; \(expectation)")

@@ -118,6 +118,8 @@ public enum Command: Equatable, Sendable {
     case completion
     /// `piko man PAGE`
     case manual
+    /// `piko version`
+    case version
 }
 
 /// A flag that a command takes.

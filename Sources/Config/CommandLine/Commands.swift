@@ -45,10 +45,10 @@ public enum Commands {
     public static let agentProgram = CommandSpec(
         name: "piko", summary: "Expose services behind NAT or firewalls.",
         details: """
-            Piko exposes services behind NAT or firewalls. An agent next to the service connects to the server and registers an \
+            An agent next to the service connects to a Piko server and registers an \
             endpoint. The server forwards requests for that endpoint to the agent.
             """,
-        subcommands: LoginCommands.all + [agent] + [forward, bench, completion].map { $0.listed(under: .rare) })
+        subcommands: LoginCommands.all + [agent] + [forward, bench, completion, version].map { $0.listed(under: .rare) })
 
     // MARK: piko agent
 

@@ -14,7 +14,7 @@ extension Commands {
     static let agentDiagnose = CommandSpec(
         name: "diagnose", summary: "Find out why an agent can't reach its server or its services.",
         details: agentDetails,
-        command: .agentDiagnose, flags: flags + AgentConfig.keys.map(FlagSpec.init),
+        command: .agentDiagnose, flags: flags + AgentConfig.keys.map(FlagSpec.init), commonFlags: commonFlags,
         examples: [
             ExampleSpec("piko agent diagnose --config.path agent.yaml", "Check all listeners in a file:"),
             ExampleSpec(
@@ -28,17 +28,21 @@ extension Commands {
                 name: "http", summary: "Diagnose one HTTP service.", details: agentDetails, command: .agentDiagnoseHTTP,
                 arguments: endpointArguments,
                 flags: flags + ListenerConfig.keys(ListenerConfig.optionSettings) + AgentConfig.keys.map(FlagSpec.init),
+                commonFlags: commonFlags,
                 examples: [ExampleSpec("piko agent diagnose http my-endpoint 3000", "Check the service on port 3000:")]),
             CommandSpec(
                 name: "tcp", summary: "Diagnose one TCP service.", details: agentDetails, command: .agentDiagnoseTCP,
                 arguments: endpointArguments,
                 flags: flags + ListenerConfig.keys(ListenerConfig.tcpOptionSettings) + AgentConfig.keys.map(FlagSpec.init),
+                commonFlags: commonFlags,
                 examples: [ExampleSpec("piko agent diagnose tcp my-database 5432", "Check the database on port 5432:")]),
             CommandSpec(
                 name: "udp", summary: "Diagnose one UDP service.", details: agentDetails, command: .agentDiagnoseTCP,
                 arguments: [endpointArguments[0], udpAddress], flags: flags + AgentConfig.keys.map(FlagSpec.init),
+                commonFlags: commonFlags,
                 examples: [ExampleSpec("piko agent diagnose udp my-vpn 51820", "Check the service on UDP port 51820:")]),
         ])
 
+    private static let commonFlags = ["config.path", "profile", "connect.url", "connect.token-file", "no-register", "output"]
     private static let flags = CommonFlags.all + [CommonFlags.output, CommonFlags.noRegister, LoginCommands.profile]
 }

@@ -3,27 +3,29 @@
 import PikoText
 
 /// Lays out help.
-enum HelpText {
-    static let columnsMax = 96
+struct HelpText {
+    private static let columnsMax = 96
+
+    private let lineWidth: Int
+
+    /// `columns`: the terminal's width; nil for a pipe.
+    init(columns: Int?) { lineWidth = min(columns ?? .max, Self.columnsMax) }
 
     /// The help of the command that the words `path` select.
-    static func make(_ command: CommandSpec, path: [String], showsAll: Bool) -> String {
+    func make(_ command: CommandSpec, path: [String], showsAll: Bool) -> String {
         let name = path.joined(separator: " ")
-        var lines: [String] = []
+        var lines = wrap(command.summary, indent: 0) + [""]
         for paragraph in command.details.pieces(between: "\n\n") {
             lines += wrap(String(paragraph), indent: 0) + [""]
         }
-        if !command.firstSteps.isEmpty { lines += ["Get started:"] + columns(command.firstSteps.map { ($0.line, "# " + $0.help) }) + [""] }
+        if !command.firstSteps.isEmpty { lines += ["Get started:"] + steps(command.firstSteps) + [""] }
         lines += usage(command, name: name)
         lines += subcommands(command, showsAll: showsAll)
         if !command.arguments.isEmpty {
             lines += ["", "Arguments:"] + columns(command.arguments.map { ($0.name, $0.help) })
         }
         if !command.examples.isEmpty {
-            lines += ["", "Examples:"]
-            for example in command.examples {
-                lines += wrap("# " + example.help, indent: 2) + ["  " + example.line]
-            }
+            lines += ["", "Examples:"] + command.examples.flatMap(example)
         }
         let hidesFlags = !showsAll && !(command.briefFlags.isEmpty && command.commonFlags.isEmpty)
         if hidesFlags, !command.briefFlags.isEmpty {
@@ -34,14 +36,22 @@ enum HelpText {
             lines += columns([("-h, --help", "Show help."), ("-v, --version", "Show the version.")])
             if hidesFlags || !command.subcommands.isEmpty { lines.append("") }
         }
-        if !command.subcommands.isEmpty { lines.append("Run \"\(name) COMMAND --help\" for more about a command.") }
+        if !command.subcommands.isEmpty { lines += wrap("Run \"\(name) COMMAND --help\" for more about a command.", indent: 0) }
         if hidesFlags || !showsAll && command.subcommands.contains(where: { $0.group == .rare }) {
-            lines.append("Run \"\(name) --help-all\" for all \(hidesFlags ? "flags" : "commands").")
+            lines += wrap("Run \"\(name) --help-all\" for all \(hidesFlags ? "flags" : "commands").", indent: 0)
         }
         return lines.joined(separator: "\n") + "\n"
     }
 
-    private static func subcommands(_ command: CommandSpec, showsAll: Bool) -> [String] {
+    private func example(_ example: ExampleSpec) -> [String] { wrap(example.help, indent: 2, prefix: "# ") + ["  " + example.line] }
+
+    /// The comments stand beside the commands if they all fit there.
+    private func steps(_ steps: [ExampleSpec]) -> [String] {
+        let lines = columns(steps.map { ($0.line, "# " + $0.help) })
+        return lines.count == steps.count ? lines : steps.flatMap(example)
+    }
+
+    private func subcommands(_ command: CommandSpec, showsAll: Bool) -> [String] {
         let width = command.subcommands.reduce(0) { max($0, $1.name.count) }
         var lines: [String] = []
         for group in CommandGroup.allCases {
@@ -57,7 +67,7 @@ enum HelpText {
         return lines
     }
 
-    private static func usage(_ command: CommandSpec, name: String) -> [String] {
+    private func usage(_ command: CommandSpec, name: String) -> [String] {
         var lines = ["Usage:"]
         if command.command != nil {
             var arguments = command.arguments.map { $0.isOptional ? "[\($0.name)]" : $0.name }
@@ -68,15 +78,16 @@ enum HelpText {
         return lines
     }
 
-    private static func flag(_ flag: FlagSpec) -> [String] {
+    private func flag(_ flag: FlagSpec) -> [String] {
         let value = flag.isTruth ? "" : " " + flag.placeholder
         let repeats = flag.isList ? " Separate values with commas, or repeat the flag." : ""
         let fallback = flag.defaultText.isEmpty ? "" : " (default\u{A0}\(flag.defaultText))"
-        return ["  --\(flag.name)\(value)"] + wrap(flag.help + repeats + fallback, indent: 6)
+        let short = flag.name == CommonFlags.output.name ? " Short forms: -o\u{A0}FORMAT and --json." : ""
+        return ["  --\(flag.name)\(value)"] + wrap(flag.help + repeats + short + fallback, indent: 6)
     }
 
     /// Names in a column of their own, the text beside them.
-    private static func columns(_ rows: [(String, String)], widthMin: Int = 0) -> [String] {
+    private func columns(_ rows: [(String, String)], widthMin: Int = 0) -> [String] {
         let width = rows.reduce(widthMin) { max($0, $1.0.count) }
         return rows.flatMap { row in
             let name = row.0 + String(repeating: " ", count: width - row.0.count)
@@ -87,18 +98,10 @@ enum HelpText {
     }
 
     /// The text's words in lines that start with `indent` spaces; at least one line. A no-break space joins two words.
-    static func wrap(_ text: String, indent: Int) -> [String] {
-        let margin = String(repeating: " ", count: indent)
-        var lines: [String] = []
-        var line = margin
-        for word in text.split(whereSeparator: { $0 == " " || $0 == "\n" }) {
-            if line.count > indent && line.count + 1 + word.count > columnsMax {
-                lines.append(line)
-                line = margin
-            }
-            line += (line.count > indent ? " " : "") + String(word.map { $0 == "\u{A0}" ? " " : $0 })
-        }
-        return lines + [line]
+    func wrap(_ text: String, indent: Int, prefix: String = "") -> [String] {
+        let margin = String(repeating: " ", count: indent) + prefix
+        let words = text.split { $0 == " " || $0 == "\n" }.map { $0.replacing("\u{A0}", with: " ") }
+        return TextLayout.fill(words, columns: lineWidth - margin.count).map { margin + $0 }
     }
 }
 

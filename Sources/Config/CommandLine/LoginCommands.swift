@@ -60,6 +60,7 @@ package enum LoginCommands {
             ArgumentSpec(name: "--basic-auth USER:PASSWORD", help: "Ask visitors for a password."),
             ArgumentSpec(name: "--allow-email EMAIL", help: "Admit only this person, after a login. Also: --allow-domain."),
             ArgumentSpec(name: "--allow-ip BLOCK", help: "Admit only these addresses."),
+            ArgumentSpec(name: "--host HOST", help: "Use a custom domain, if your token permits it."),
             ArgumentSpec(name: "--host-header rewrite", help: "Help a development server that refuses its public name."),
             ArgumentSpec(name: "--spa", help: singlePage.help),
             ArgumentSpec(name: "--inspect", help: "Show and replay requests in a browser."),

@@ -34,7 +34,7 @@ package enum ServiceCommands {
     private static let list = CommandSpec(
         name: "list", summary: "List the installed shares.",
         details: "Shows each share's state and address. Only root sees the addresses of other users' shares.",
-        command: .serviceList, examples: [ExampleSpec("piko service list", "See what is online:")])
+        command: .serviceList, flags: [CommonFlags.output], examples: [ExampleSpec("piko service list", "See what is online:")])
 
     private static let remove = CommandSpec(
         name: "remove", summary: "Stop a share, and remove it.",

@@ -1,6 +1,15 @@
-// The command that prints completions for shells.
+// The commands that print the version, and completions for shells.
+
+internal import PikoBase
 
 extension Commands {
+    package static let version = CommandSpec(
+        name: "version", summary: "Show the version.",
+        details: "Prints this program's version. For the versions of running servers, use piko nodes list.",
+        command: .version, examples: [ExampleSpec("piko version", "See what is installed:")])
+
+    package static var versionText: String { "piko version \(BuildInfo.version)\n" }
+
     package static let completion = CommandSpec(
         name: "completion", summary: "Print a shell completion script.",
         details: """
