@@ -374,6 +374,7 @@ final class Node {
             return acceptFailed(error)
         }
         logServing("server ready")
+        StartBanner.show(setup.config, ports)
         parts.services.ready(status: "serving")
     }
 
