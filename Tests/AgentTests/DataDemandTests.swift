@@ -49,6 +49,29 @@ import Testing
         #expect(demand.level(at: start + .seconds(seconds - 1)) == .heavy && demand.level(at: start + .seconds(seconds)) == .none)
     }
 
+    /// How many connections these misses open, if none is ever used.
+    private func opened(by misses: Int, _ demand: inout DataDemand, at now: Instant) -> Int {
+        var unused = 0
+        for _ in 0..<misses where demand.missOpensConnection(unused: unused, now: now) { unused += 1 }
+        return unused
+    }
+
+    @Test(arguments: [(100, 0, 100, 4), (100, 3_000_000, 100, 8), (100, 0, 1_000, 11), (2_000, 0, 100, 100), (1, 9_000_000, 100, 100)])
+    func unusedConnectionsStopMore(requests: Int, bytes: Int, misses: Int, expected: Int) {
+        var demand = DataDemand()
+        for _ in 0..<requests { demand.noteRequest(now: start) }
+        demand.noteBodies(UInt64(bytes), now: start)
+        let count = opened(by: misses, &demand, at: start)
+        #expect(count == expected)
+    }
+
+    @Test func everyMissOpensOneWhilePacketsAreLost() {
+        var demand = DataDemand()
+        demand.noteLoss(now: start)
+        let counts = [opened(by: 100, &demand, at: start), opened(by: 100, &demand, at: start + .seconds(300))]
+        #expect(counts == [100, 4])
+    }
+
     @Test func aStreamDoesNotShortenWhatATransferEarned() {
         var demand = DataDemand()
         demand.noteStream(now: start)

@@ -79,6 +79,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
     }
 
     override var saysUnreached: Bool { true }
+    override var isHTTP: Bool { true }
     override var carriesGRPC: Bool { true }
 
     init(

@@ -30,21 +30,40 @@ struct DataDemand {
     /// A large transfer counts for a second per kilobyte. Idle connections then cost a fraction of its bytes.
     private static let bytesPerSecond: UInt64 = 1_000
     private static let secondsMax: UInt64 = 86_400
+    /// A miss opens no connection while this many have never been used, at the levels `busy` and `heavy`.
+    private static let unusedWhenBusy = 4
+    private static let unusedWhenHeavy = 8
+    /// This many such misses still open one, so lasting traffic gets connections at its workers in the end.
+    private static let missesPerConnection = 128
+    /// Bulk data within `period` that is worth a connection at every worker.
+    private static let hotBytes: UInt64 = 8 * 1_048_576
 
     private var periodEnd = Instant(nanoseconds: 0)
     private var requests = 0
     private var bytes: UInt64 = 0
     private var busyUntil = Instant(nanoseconds: 0)
     private var heavyUntil = Instant(nanoseconds: 0)
+    /// Until then, every miss opens a connection.
+    private var hotUntil = Instant(nanoseconds: 0)
+    private var ignoredMisses = 0
 
     func level(at now: Instant) -> Level { now < heavyUntil ? .heavy : now < busyUntil ? .busy : .none }
+
+    /// Counts a request that came through the session, and returns whether it opens a connection. A connection lands at any worker,
+    /// and with TLS it can't move. So on a large server, most never meet a visitor. `unused` includes those that are being opened.
+    mutating func missOpensConnection(unused: Int, now: Instant) -> Bool {
+        let unusedMax = level(at: now) == .heavy ? Self.unusedWhenHeavy : Self.unusedWhenBusy
+        if unused < unusedMax || now < hotUntil { return true }
+        ignoredMisses = (ignoredMisses + 1) % Self.missesPerConnection
+        return ignoredMisses == 0
+    }
 
     /// A request arrived, by either transport.
     mutating func noteRequest(now: Instant) {
         advance(now)
         requests += 1
         if requests == Self.busyRequests { busyUntil = now + Self.requestsTime }
-        if requests == Self.heavyRequests { heavyUntil = max(heavyUntil, now + Self.requestsTime) }
+        if requests == Self.heavyRequests { becomeHot(until: now + Self.requestsTime) }
     }
 
     /// An exchange has carried this many bytes of bodies.
@@ -55,13 +74,19 @@ struct DataDemand {
         guard bytes >= Self.bulkBytes else { return }
         let earned = Duration.seconds(min(count / Self.bytesPerSecond, Self.secondsMax))
         heavyUntil = max(heavyUntil, now + max(Self.transferTime, earned))
+        if bytes >= Self.hotBytes { becomeHot(until: now + Self.transferTime) }
     }
 
     /// A raw stream or an upgrade began. Its size is unknown, and so is that of the next one.
     mutating func noteStream(now: Instant) { heavyUntil = max(heavyUntil, now + Self.streamTime) }
 
     /// The session lost a packet on a long path, and its requests overlap. Each loss delays all of them by a round trip.
-    mutating func noteLoss(now: Instant) { heavyUntil = max(heavyUntil, now + Self.transferTime) }
+    mutating func noteLoss(now: Instant) { becomeHot(until: now + Self.transferTime) }
+
+    private mutating func becomeHot(until end: Instant) {
+        heavyUntil = max(heavyUntil, end)
+        hotUntil = max(hotUntil, end)
+    }
 
     private mutating func advance(_ now: Instant) {
         guard now >= periodEnd else { return }

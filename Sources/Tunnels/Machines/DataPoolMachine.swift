@@ -27,6 +27,8 @@ struct DataPoolMachine {
         case granted(DirectPoolLimits?)
         /// A stream or an exchange came through the session.
         case missed
+        /// The same, but enough connections wait unused (`DataDemand`).
+        case missedBesideUnused
         /// A stream is raw or was upgraded: its connection, or the one that it should have had, does not come back.
         case consumed
         /// A connection that waited, or served before, got a stream or a request.
@@ -99,6 +101,7 @@ struct DataPoolMachine {
             noteDemand(now)
             // What waits may wait at another worker.
             least = 1
+        case .missedBesideUnused: noteDemand(now)
         case .consumed:
             reserveMisses = 0
             noteDemand(now)

@@ -146,6 +146,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
         early.consume(DirectPreamble.byteCount)
         state = .serving(nil)
         channel.delegate = nil
+        pool.firstUsed(self)
         beUsed()
         var stream = IncomingStream(channel, owner: self, client: client?.isUnspecified ?? true ? nil : client, asks: asks, early: early)
         stream.leavesTLS = leavesTLS

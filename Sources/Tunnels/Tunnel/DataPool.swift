@@ -27,6 +27,8 @@ final class DataPool {
     private var isZeroCopy = false
     /// The unused connections at the session's worker. Other workers send a visitor there if they have none themselves.
     private var atHome: Set<ObjectIdentifier> = []
+    /// The connections of the last session that have carried nothing yet.
+    private var unused: Set<ObjectIdentifier> = []
     /// Set before the first session.
     var budget = IdleBudget()
     /// That of the last session; nil: it had none.
@@ -88,6 +90,7 @@ final class DataPool {
         sessionNode = connection.upgraded.nodeMark
         isZeroCopy = service.isZeroCopy && connection.upgraded.permitsZeroCopy
         atHome = []
+        unused = []
         for old in connections.values { old.doubtIfIdle() }
         send(.granted(credential == nil ? nil : connection.upgraded.pool))
     }
@@ -105,7 +108,11 @@ final class DataPool {
     /// A stream or an exchange came through the session: no data connection was at hand.
     func missed() {
         demand.noteRequest(now: loop.now)
-        if !isSurplus { send(.missed) }
+        guard !isSurplus else { return }
+        // A raw stream is a visitor's whole connection, and may carry any amount.
+        let alwaysOpens = isEager || !service.isHTTP
+        let opens = alwaysOpens || demand.missOpensConnection(unused: unused.count + machine.opening, now: loop.now)
+        send(opens ? .missed : .missedBesideUnused)
     }
 
     /// A stream, of whatever way, carries bytes until its end.
@@ -155,11 +162,14 @@ final class DataPool {
         send(.taken)
     }
 
+    func firstUsed(_ connection: DataConnection) { unused.remove(ObjectIdentifier(connection)) }
+
     func released() { send(.released) }
 
     func ended(_ connection: DataConnection, wasIdle: Bool) {
         connections[ObjectIdentifier(connection)] = nil
         atHome.remove(ObjectIdentifier(connection))
+        unused.remove(ObjectIdentifier(connection))
         send(.closed(wasIdle: wasIdle))
         tellIfEmpty()
     }
@@ -220,6 +230,7 @@ final class DataPool {
             if let node = data.node, !recentNodes.contains(node) { recentNodes = recentNodes.suffix(Self.recentNodesMax - 1) + [node] }
             connections[ObjectIdentifier(data)] = data
             if session == self.session, connection.upgraded.isHome { atHome.insert(ObjectIdentifier(data)) }
+            if session == self.session { unused.insert(ObjectIdentifier(data)) }
             send(.opened)
             data.start()
         case .failure(let error):

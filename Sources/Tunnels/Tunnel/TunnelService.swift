@@ -44,6 +44,8 @@ open class TunnelService {
     open var saysUnreached: Bool { false }
     /// Whether its streams may travel outside TLS.
     var isZeroCopy: Bool { false }
+    /// Whether it serves HTTP exchanges instead of raw streams.
+    open var isHTTP: Bool { false }
     /// Whether it speaks HTTP/2 with gRPC services.
     open var carriesGRPC: Bool { false }
 
