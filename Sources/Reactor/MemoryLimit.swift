@@ -23,14 +23,14 @@ public enum MemoryLimit {
     }
 
     /// The folders that may have a limit, the process's own first. A container's mount may show any of them as its root.
-    package static func groups(_ text: String) -> [String] {
+    package static func groups(_ text: String, controller: Substring = "memory") -> [String] {
         var folders: [String] = []
         for line in text.split(separator: "\n") {
             let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
             guard parts.count == 3 else { continue }
             let isUnified = parts[1].isEmpty
-            guard isUnified || parts[1].split(separator: ",").contains("memory") else { continue }
-            let root = "/sys/fs/cgroup" + (isUnified ? "" : "/memory")
+            guard isUnified || parts[1].split(separator: ",").contains(controller) else { continue }
+            let root = "/sys/fs/cgroup" + (isUnified ? "" : "/\(controller)")
             var path = parts[2]
             while !path.isEmpty, path != "/" {
                 folders.append(root + path)

@@ -105,6 +105,9 @@ import Testing
     @Test func groups() {
         #expect(verdicts { $0.groupMemory = 268_435_456 } == ["cgroup memory": .warn])
         #expect(verdicts { $0.groupMemory = 1_073_741_824 } == [:])
+        #expect(verdicts { $0.groupTasks = UInt64($0.workers) } == ["cgroup tasks": .fail])
+        #expect(verdicts { $0.groupTasks = UInt64(2 * $0.workers) } == ["cgroup tasks": .warn])
+        #expect(verdicts { $0.groupTasks = 1_024 } == [:])
         #expect(verdicts { $0.processors = 2 } == ["processors": .note])
     }
 }

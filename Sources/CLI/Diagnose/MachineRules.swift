@@ -13,6 +13,8 @@ struct MachineFacts {
     var socketPages: UInt64?
     /// The least limit on the way from the process's cgroup to the root; nil: none.
     var groupMemory: UInt64?
+    /// The same for processes and threads.
+    var groupTasks: UInt64?
     /// Processors that the process may use.
     var processors = 1
     var workers = 1
@@ -39,11 +41,13 @@ enum MachineRules {
     /// What a worker's pipes take when all are in use: 64 of one MiB (`LoopLimits`).
     private static let pipeBytes: UInt64 = 64 * 1_048_576
     private static let processMemory: UInt64 = 64 * 1_048_576
+    /// The supervisor, its threads, its helpers and an operator's command.
+    private static let otherTasks: UInt64 = 16
 
     static func checks(_ facts: MachineFacts, _ config: ServerConfig) -> [Check] {
         [
             descriptors(facts, config), lockedMemory(facts), pipes(facts), backlog(facts), ports(facts), socketMemory(facts), gossip(facts),
-            memory(facts), processors(facts),
+            memory(facts), tasks(facts), processors(facts),
         ]
     }
 
@@ -142,6 +146,17 @@ enum MachineRules {
         return Check(
             "cgroup memory", limit < least ? .warn : .ok, "\(KernelText.bytes(limit)) for \(facts.workers) workers and the supervisor",
             hint: limit < least ? "the kernel may kill workers under load: allow \(KernelText.bytes(least)), or lower server.workers" : "")
+    }
+
+    static func tasks(_ facts: MachineFacts) -> Check {
+        let name = "cgroup tasks"
+        guard let limit = facts.groupTasks else { return Check(name, .ok, "no limit") }
+        let text = "\(limit) processes and threads for \(facts.workers) workers"
+        // Old and new workers run side by side in an upgrade.
+        let wanted = 2 * UInt64(facts.workers) + otherTasks
+        guard limit < wanted else { return Check(name, .ok, text) }
+        let hint = "workers may fail to start: allow \(wanted) (--pids-limit for a container, TasksMax= in systemd), or lower server.workers"
+        return Check(name, limit <= UInt64(facts.workers) ? .fail : .warn, text, hint: hint)
     }
 
     static func processors(_ facts: MachineFacts) -> Check {

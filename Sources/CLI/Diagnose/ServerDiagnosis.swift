@@ -116,6 +116,8 @@ struct ServerDiagnosis {
         facts.pageBytes = System.pageBytes
         facts.socketPages = KernelFile.text("/proc/net/sockstat").flatMap(KernelText.socketPages)
         facts.groupMemory = MemoryLimit.ofGroup(reading: KernelFile.text)
+        let groups = MemoryLimit.groups(KernelFile.text("/proc/self/cgroup") ?? "", controller: "pids")
+        facts.groupTasks = groups.compactMap { KernelFile.text("\($0)/pids.max") }.flatMap(KernelText.numbers).min()
         facts.processors = System.processorCount
         facts.workers = config.server.workers == 0 ? facts.processors : config.server.workers
         return facts
