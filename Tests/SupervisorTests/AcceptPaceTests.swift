@@ -9,7 +9,7 @@ import Testing
     private func pauses(every gap: Duration, backlogs: [Int]) -> Bool {
         var pace = AcceptPace()
         return (0..<200).contains { number in
-            pace.mustPause(at: Instant(nanoseconds: 0) + gap * number) { AcceptPace.room(backlogs: backlogs) }
+            pace.mustPause(at: Instant(nanoseconds: 0) + gap * number) { AcceptPace.room(backlogs: backlogs) == 0 }
         }
     }
 

@@ -34,11 +34,11 @@ struct AcceptPace {
     }
 
     /// Counts an accepted connection, and returns whether the port must pause.
-    mutating func mustPause(at now: Instant, room: () -> Int) -> Bool {
+    mutating func mustPause(at now: Instant, isBehind: () -> Bool) -> Bool {
         if count == 0 { since = now }
         count += 1
         guard count == Self.batch else { return false }
         count = 0
-        return now - since < .seconds(1) && room() == 0
+        return now - since < .seconds(1) && isBehind()
     }
 }

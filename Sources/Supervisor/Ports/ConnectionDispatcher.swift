@@ -61,6 +61,12 @@ final class ConnectionDispatcher: AfterTurn {
         AcceptPace.room(backlogs: processes.workers.filter { $0.isServing && !$0.isStalled }.map(\.unsortedCount))
     }
 
+    /// Whether no worker can take a new connection. Usually the first worker settles that.
+    var isBehind: Bool {
+        let oneHasRoom = processes.workers.contains { $0.isServing && !$0.isStalled && $0.unsortedCount < AcceptPace.backlogMax }
+        return !oneHasRoom && roomForNew == 0
+    }
+
     /// Takes a new connection.
     func dispatch(_ descriptor: consuming OwnedDescriptor, listener: ListenerKind) {
         let address = SocketAddress.peer(of: descriptor.raw)

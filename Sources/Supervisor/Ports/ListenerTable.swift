@@ -370,7 +370,7 @@ private final class AcceptingPort: ListenerDelegate {
 
     override func accepted(_ listener: Listener, descriptor: consuming OwnedDescriptor) {
         take(descriptor)
-        guard kind.carriesTraffic, !isClosed, pace.mustPause(at: loop.now, room: { dispatcher.roomForNew }) else { return }
+        guard kind.carriesTraffic, !isClosed, pace.mustPause(at: loop.now, isBehind: { dispatcher.isBehind }) else { return }
         listener.pause()
         guard pacing == nil else { return }
         counters.count(overload: .portsPaused)
