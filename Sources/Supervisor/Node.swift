@@ -202,7 +202,6 @@ final class Node {
         lifecycle = Lifecycle(parts.loop, machine, setups: setups)
         var routes = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         routes.take(state.losses)
-        routes.remote.assumeAllAsked()
         identity = NodeIdentity(started: state.started, directKey: state.directKey)
         registry = Registry(parts.loop, routes, processes: ProcessTable(parts.loop, program: parts.program), counters: counters)
         connectParts()
@@ -516,7 +515,9 @@ extension Node: WorkerPoolOwner {
             for feature in features { feature.tunnelRegistered(tunnel, endpoint: endpoint, at: process) }
         case .release(let tunnel): registry.routes.release(worker: process.worker, tunnel: tunnel)
         case .unregister(let tunnel, let endpoint):
+            let isDataPool = registry.routes.kind(worker: process.worker, tunnel: tunnel) == .dataConnections
             registry.unregister(process, tunnel, endpoint)
+            if isDataPool { return }
             for feature in features { feature.tunnelUnregistered(tunnel, endpoint: endpoint, at: process) }
         case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
         case .dial(let request, let id): dials.dial(link, request, id)

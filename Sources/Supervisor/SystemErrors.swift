@@ -1,4 +1,4 @@
-// What the machine's refusals mean for a port.
+// What the machine's refusals mean for a port or a process.
 
 import Glibc
 import PikoReactor
@@ -9,6 +9,9 @@ extension SystemError {
 
     /// This machine has no such address, or not this family of addresses.
     var isAddressMissing: Bool { code == EADDRNOTAVAIL || code == EAFNOSUPPORT || code == EPROTONOSUPPORT }
+
+    /// A process could not start, because the cgroup or the user has too many.
+    var isProcessLimit: Bool { code == EAGAIN }
 }
 
 /// The signals that end a node.

@@ -60,21 +60,4 @@ import Testing
         table.findsTenants = false
         #expect(search(table, "shop") == [] && search(table, "beta/shop") == ["beta/Shop 1"])
     }
-
-    /// A worker that keeps what a search found is told of every endpoint that would change it.
-    @Test func tellsWhatChangesASearch() {
-        var routes = RemoteRoutes()
-        for (question, endpoint, tells) in [
-            (" shop", "SHOP", true), (" shop", "shop", true), (" shop", "acme/Shop", true), (" shop", "shops", false),
-            (" acme/shop", "acme/SHOP", true), (" acme/shop", "shop", false),
-        ] {
-            routes = RemoteRoutes()
-            routes.noteSearched(question)
-            let told = [routes.mustTell(endpoint), routes.mustTell(endpoint)]
-            #expect(told == [tells, false], "\(question), \(endpoint)")
-        }
-        for number in 0...RemoteRoutes.askedMax { routes.noteSearched(" \(number)") }
-        let tellsAll = routes.mustTell("anything")
-        #expect(tellsAll)
-    }
 }

@@ -246,6 +246,7 @@ def test_no_more_processes(new_node, tunnel, host):
     os.kill(victim, signal.SIGKILL)
     line = node.wait_log("cannot start a worker")
     assert "Resource temporarily unavailable" in line["err"]
+    assert "--pids-limit" in line["hint"] and "server.workers" in line["hint"]
     assert_idle(node)
     assert node.workers() == [keep]
     restore()

@@ -44,6 +44,12 @@ import Testing
                 $0.dataConnections = 1
                 $0.hasIdleData = true
             }, wanted: .serveHere),
+        Row(
+            name: "the supervisor would not report the agent's return", events: [.arrived, .questionRefused],
+            facts: facts {
+                $0.lostAt = start
+                $0.hasCurrentAnswer = false
+            }, wanted: .waitForAgent(lostAt: start, until: start + RouteMachine.declinedTime)),
         Row(name: "nothing known", facts: facts(), wanted: .ask),
         Row(name: "nobody has it", facts: facts { $0.workers = [] }, wanted: .refuse(.noAgent)),
         Row(

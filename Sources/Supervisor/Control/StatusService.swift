@@ -281,6 +281,11 @@ final class StatusService: OperationSource {
         metrics.seconds(sum.processorNanoseconds)
         metrics.gauge(
             "process_resident_memory_bytes", "Memory of the node's processes; shared memory counts once for each.", sum.residentBytes)
+        let used = MemoryUse.bytes(supervisor: System.processIdentifier, workers: registry.processes.workers.map { $0.child.pid })
+        metrics.gauge("piko_memory_bytes", "Estimated memory of the supervisor and workers; what workers share counts once.", used)
+        metrics.counter(
+            "piko_routes_evicted_total", "Cached routes that workers discarded because the node tracked too many.",
+            registry.watchers.evictionCount)
         metrics.gauge("process_virtual_memory_bytes", "Address space of all processes of the node.", sum.virtualBytes)
         metrics.gauge(
             "process_open_fds", "Descriptors that the supervisor has open.",

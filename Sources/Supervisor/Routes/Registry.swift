@@ -11,6 +11,7 @@ import PikoTelemetry
 /// The routing table, and who is told of it.
 final class Registry {
     var routes: RoutingTable
+    var watchers = RouteWatchers()
     let processes: ProcessTable
     private let loop: Loop
     private let counters: Counters
@@ -45,20 +46,21 @@ final class Registry {
     // MARK: Workers' tunnels
 
     /// A worker has a tunnel that wants to be found. False: it has one of that number already, and is broken.
-    /// `accepted` runs before anyone hears of the tunnel, and returns the fields of the answer. `answering` may delay that answer.
+    /// `accepted` runs before anyone hears of a session, and returns the fields of the answer. `answering` may delay that answer.
     func register(
         _ process: WorkerProcess, _ tunnel: UInt64, _ endpoint: String, _ kind: TunnelKind, _ quotas: TunnelQuotas,
         accepted: () -> ControlFields = { ControlFields() }, answering: (@escaping () -> Void) -> Void = { $0() }
     ) -> Bool {
         let before = routes.localCount(endpoint)
         switch routes.register(worker: process.worker, tunnel: tunnel, endpoint: endpoint, kind: kind, quotas: quotas) {
+        // Nothing waits for a data pool's registration, so it gets no answer.
+        case .added(let version) where kind == .dataConnections: localChanged(.dataPool, of: endpoint, version: version, before: before)
         case .added(let version):
             var fields = accepted()
             let others = UInt64(before) + UInt64(routes.remote.listeners(of: endpoint))
-            if others > 0, kind != .dataConnections { fields.set(.otherTunnels, number: others) }
-            // The agent hears that it is served when every worker knows.
-            tellWorkers(endpoint, version: version)
-            tellCount(endpoint, before: before)
+            if others > 0 { fields.set(.otherTunnels, number: others) }
+            // The agent hears that it is served only after the workers with an outdated route have been told.
+            localChanged(.agents, of: endpoint, version: version, before: before)
             answering { [fields] in process.link.send(.registered(tunnel: tunnel), fields: fields) }
         case .refused(let reason):
             switch reason {
@@ -74,24 +76,33 @@ final class Registry {
 
     func unregister(_ process: WorkerProcess, _ tunnel: UInt64, _ endpoint: String) {
         let before = routes.localCount(endpoint)
-        let version = routes.unregister(worker: process.worker, tunnel: tunnel, endpoint: endpoint, now: loop.now)
-        if let version { tellWorkers(endpoint, version: version) }
-        tellCount(endpoint, before: before)
+        guard let kind = routes.kind(worker: process.worker, tunnel: tunnel),
+            let version = routes.unregister(worker: process.worker, tunnel: tunnel, endpoint: endpoint, now: loop.now)
+        else { return }
+        localChanged(RouteWatchers.Change(kind), of: endpoint, version: version, before: before)
+    }
+
+    private func localChanged(_ change: RouteWatchers.Change, of endpoint: String, version: UInt64, before: UInt32) {
+        tellWorkers(change, of: endpoint, version: version)
+        if change == .agents || routes.localCount(endpoint) != before { tellCount(endpoint, before: before) }
+        publish()
     }
 
     /// Takes a worker's tunnels out of the table; how many there were.
     @discardableResult
     func remove(worker: UInt32) -> Int {
         let before = routes.endpoints(of: worker).map { ($0.text, routes.localCount($0.text)) }
+        watchers.workerEnded(worker)
         let lost = routes.remove(worker: worker, now: loop.now)
         for (endpoint, count) in before { tellCount(endpoint, before: count) }
         return lost
     }
 
-    /// Tells every worker that what it knows of the endpoint is out of date.
-    private func tellWorkers(_ endpoint: String, version: UInt64) {
-        for worker in linked { worker.link.routeChanged(endpoint, version: version) }
-        publish()
+    /// Tells the workers that depend on the endpoint's route that it is out of date.
+    private func tellWorkers(_ change: RouteWatchers.Change, of endpoint: String, version: UInt64) {
+        for worker in watchers.takeWorkers(for: change, of: endpoint, in: routes) {
+            processes[worker]?.link.routeChanged(endpoint, version: version)
+        }
     }
 
     private func tellCount(_ endpoint: String, before: UInt32) {
@@ -117,24 +128,11 @@ final class Registry {
 
     /// Says who has the endpoint, here and elsewhere.
     func answer(_ link: WorkerLink, lookup endpoint: String) {
-        if let name = NameSearch.searched(endpoint) { return answer(link, endpoint, search: name) }
-        let (version, entries) = routes.lookup(endpoint)
-        let remote = routes.remote.lookup(endpoint)
-        let isServed = !remote.isEmpty || entries.contains { $0.tunnels > 0 }
-        let lost = isServed ? nil : routes.lostFor(endpoint, now: loop.now)
-        // Other nodes matter even with a session here: they take what its agent can't serve. Unknown endpoints are not cached.
-        if !entries.isEmpty || !remote.isEmpty || lost != nil {
-            routes.remote.noteAsked(endpoint)
+        let answer = RouteAnswer(to: endpoint, from: routes, reconnectWait: reconnectWait, now: loop.now)
+        if let evicted = watchers.note(answer, for: link.worker, isAlive: { processes[$0] != nil }) {
+            for worker in evicted.workers { processes[worker]?.link.routeChanged(evicted.endpoint, version: routes.lastVersion) }
         }
-        let milliseconds = lost.map { UInt32(clamping: $0.clampedNanoseconds / 1_000_000) }
-        link.send(.routes(endpoint: endpoint, version: version, lostFor: milliseconds, entries: entries, remote: remote))
-    }
-
-    /// Answers a worker that does not know the endpoint's exact name (Control/NameSearch.swift).
-    private func answer(_ link: WorkerLink, _ lookup: String, search name: String) {
-        let found = routes.search(name, lostWithin: reconnectWait, now: loop.now)
-        if !found.isEmpty { routes.remote.noteSearched(lookup) }
-        link.send(.routes(endpoint: lookup, version: routes.lastVersion, lostFor: nil, entries: [], remote: found))
+        link.send(answer.message)
     }
 
     // MARK: Other nodes, as gossip tells of them
@@ -174,10 +172,7 @@ final class Registry {
     private func remoteChanged(_ endpoint: String, isLost: Bool, with node: String? = nil) {
         if isLost { routes.noteRemoteLoss(endpoint, now: loop.now, with: node) }
         agentsChanged(endpoint)
-        let version = routes.noteRemoteChange()
-        // In a large cluster most endpoints are of no interest here; a worker that has not asked for one has nothing to forget.
-        guard routes.remote.mustTell(endpoint) else { return }
-        for process in linked { process.link.routeChanged(endpoint, version: version) }
+        tellWorkers(.agents, of: endpoint, version: routes.noteRemoteChange())
     }
 
     /// Tells a worker that has just come of every other node.

@@ -30,15 +30,8 @@ struct RemoteRoutes {
     private var slots: [RemoteNode?] = []
     private var numbers: [String: UInt32] = [:]
     private var routes: [ExactName: [Listener]] = [:]
-    /// Endpoints of which a worker may have kept an answer that depends on other nodes. Nil: they may be any.
-    private var asked: Set<ExactName>? = []
-    /// Searches whose answers workers may have kept (Control/NameSearch.swift).
-    private var searched: Set<ExactName> = []
     /// The endpoints by names that are not exactly theirs.
     private(set) var similar = SimilarNames()
-
-    /// More than a worker keeps.
-    static let askedMax = 65_536
 
     /// The nodes that workers may know.
     var nodes: [RemoteNode] { slots.compactMap { $0 }.filter { $0.status != nil } }
@@ -111,39 +104,6 @@ struct RemoteRoutes {
         routes[endpoint] = nil
         similar.remove(endpoint)
         return .lost
-    }
-
-    /// A worker keeps what it was told of the endpoint, until it is told that this changed.
-    mutating func noteAsked(_ endpoint: String) {
-        asked?.insert(ExactName(endpoint))
-        boundAsked()
-    }
-
-    /// A worker keeps what a search found, until it is told that one of the endpoints of such a name changed.
-    mutating func noteSearched(_ question: String) {
-        if asked != nil { searched.insert(ExactName(question)) }
-        boundAsked()
-    }
-
-    private mutating func boundAsked() {
-        guard let count = asked?.count, count + searched.count > Self.askedMax else { return }
-        assumeAllAsked()
-    }
-
-    /// Workers may have kept answers that this table does not know of.
-    mutating func assumeAllAsked() {
-        asked = nil
-        searched = []
-    }
-
-    /// Whether workers have to be told that the endpoint changed; they are.
-    mutating func mustTell(_ endpoint: String) -> Bool {
-        guard asked != nil else { return true }
-        var isKept = asked?.remove(ExactName(endpoint)) != nil
-        if !searched.isEmpty {
-            for question in NameSearch.questions(about: endpoint) where searched.remove(ExactName(question)) != nil { isKept = true }
-        }
-        return isKept
     }
 
     /// How many agents listen on the endpoint at all other nodes.

@@ -17,6 +17,8 @@ import PikoControl
 struct RoutingLimits {
     /// Tunnels over all workers. One takes some 200 bytes.
     var tunnelsMax = 262_144
+    /// Data pools over all workers. A pool beyond that still serves its own worker's clients.
+    var poolsMax = 262_144
     /// Endpoints of which it is remembered that they have just lost their last tunnel, and for how long.
     var lossesMax = 16_384
     var lossTime = Duration.seconds(60)
@@ -105,7 +107,8 @@ struct RoutingTable {
         worker: UInt32, tunnel: UInt64, endpoint: String, kind: TunnelKind, quotas drawn: TunnelQuotas = TunnelQuotas()
     ) -> Registration {
         guard registered[worker]?[tunnel] == nil else { return .duplicate }
-        guard count < limits.tunnelsMax else { return .refused(.tableFull) }
+        let hasRoom = kind == .dataConnections ? count - tunnelCount < limits.poolsMax : tunnelCount < limits.tunnelsMax
+        guard hasRoom else { return .refused(.tableFull) }
         if !drawn.isMoved, let refusal = quotas.refusal(endpoint, drawn.quotas) { return .refused(refusal) }
         quotas.add(endpoint, drawn.quotas)
         registered[worker, default: [:]][tunnel] = Registered(endpoint: endpoint, kind: kind, quotas: drawn.quotas)
@@ -134,6 +137,8 @@ struct RoutingTable {
     }
 
     func contains(worker: UInt32, tunnel: UInt64) -> Bool { registered[worker]?[tunnel] != nil }
+
+    func kind(worker: UInt32, tunnel: UInt64) -> TunnelKind? { registered[worker]?[tunnel]?.kind }
 
     /// Takes a tunnel out of its quotas; it stays in the table.
     mutating func release(worker: UInt32, tunnel: UInt64) {
@@ -242,9 +247,12 @@ struct RoutingTable {
 
     /// Every tunnel, for another program that takes the table over.
     var tunnels: [RegisteredTunnel] {
-        registered.flatMap { worker, tunnels in
+        var all = registered.flatMap { worker, tunnels in
             tunnels.map { RegisteredTunnel(worker: worker, tunnel: $0.key, endpoint: $0.value.endpoint, kind: $0.value.kind, quotas: $0.value.quotas) }
         }
+        // Up to version 0.8.0, both kinds share one limit, and a full table drops what comes last.
+        _ = all.partition { $0.kind == .dataConnections }
+        return all
     }
 
     /// The latest losses, for another program that takes the table over. Its state has room for only some.

@@ -129,6 +129,7 @@ final class HeldProgram {
 final class ProcessTable {
     /// In the order of their start.
     private(set) var workers: [WorkerProcess] = []
+    private var byNumber: [UInt32: WorkerProcess] = [:]
     private let loop: Loop
     let program: HeldProgram
     /// What workers that are started from now on give up.
@@ -140,9 +141,7 @@ final class ProcessTable {
     }
 
     /// The worker with the number.
-    subscript(worker: UInt32) -> WorkerProcess? {
-        workers.first { $0.worker == worker }
-    }
+    subscript(worker: UInt32) -> WorkerProcess? { byNumber[worker] }
 
     /// Starts a worker process, whose control socket is its descriptor 3. It dies with this process.
     func start(
@@ -189,11 +188,15 @@ final class ProcessTable {
     }
 
     /// Takes up a worker that another program started.
-    func add(_ process: WorkerProcess) { workers.append(process) }
+    func add(_ process: WorkerProcess) {
+        workers.append(process)
+        byNumber[process.worker] = process
+    }
 
     /// Takes a worker that ended out of the table.
     func remove(_ worker: UInt32) -> WorkerProcess? {
         guard let index = workers.firstIndex(where: { $0.worker == worker }) else { return nil }
+        byNumber[worker] = nil
         return workers.remove(at: index)
     }
 }

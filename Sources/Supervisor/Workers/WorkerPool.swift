@@ -49,6 +49,7 @@ final class WorkerPool {
     /// How often workers are asked whether they are there, and how many questions may be open.
     private static let pingEvery = Duration.seconds(2)
     private static let pingsOpenMax: UInt64 = 5
+    private static let processLimitHint = "raise the limit on processes (--pids-limit, TasksMax, ulimit -u), or lower server.workers"
 
     init(_ parts: NodeParts, _ memory: NodeMemory, counters: Counters, registry: Registry, owner: any WorkerPoolOwner) {
         loop = parts.loop
@@ -104,6 +105,7 @@ final class WorkerPool {
                 log.warn(.server, "cannot start a worker") {
                     $0.field("worker", UInt64(worker))
                     $0.field("err", error.description)
+                    if error.isProcessLimit { $0.field("hint", Self.processLimitHint) }
                 }
             }
             return false
@@ -167,6 +169,7 @@ final class WorkerPool {
             process.isJoined = true
             process.isServing = taken.generation == owner.machine.currentGeneration
             processes.add(process)
+            registry.watchers.inherit(worker)
             registry.tellNodes(link)
         } catch {
             // What it counted is folded with that of all who did not come along.

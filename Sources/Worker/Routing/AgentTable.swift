@@ -52,7 +52,7 @@ final class AgentTable {
     func agents(of endpoint: Endpoint) -> [AgentPlace] {
         if let known = endpoint.agents { return known }
         let found = region.places(of: endpoint.agentKey)
-        endpoint.agents = found
+        if endpoint.isWatched { endpoint.agents = found }
         return found
     }
 

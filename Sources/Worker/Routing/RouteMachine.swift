@@ -113,6 +113,8 @@ struct RouteFacts: Sendable {
     var workers: [RouteEntry]?
     /// Whether the supervisor named others, which are about to end: their sessions are on the way to another worker.
     var hasEndingWorkers = false
+    /// Whether the supervisor owes this worker a notice of the endpoint's next change.
+    var hasCurrentAnswer = true
     /// Whether other nodes have agents of the endpoint.
     var hasNodes = false
     /// When the endpoint's last agent went away; nil: there is one, or that is long ago.
@@ -194,6 +196,8 @@ struct RouteMachine: Sendable {
     private(set) var wasUnreached = false
     /// Whether a node declined that has an agent, as this node thought: the agent is on its way elsewhere, most likely.
     private var wasDeclinedByNode = false
+    /// Whether the request began to wait although the supervisor would not report a new agent.
+    private var waitsWithoutNotice = false
 
     init(relaying: Relaying = .none, hop: Hop = .none) {
         self.relaying = relaying
@@ -202,7 +206,7 @@ struct RouteMachine: Sendable {
 
     /// Whether others said that they have no agent, or this worker's own took nothing, though each was known to have one. News of a
     /// change may have been overtaken, so nobody may wake the request.
-    private var isOutdated: Bool { wasDeclinedByNode || stoppedAt != nil || declines >= Self.declinesMax }
+    private var isOutdated: Bool { waitsWithoutNotice || wasDeclinedByNode || stoppedAt != nil || declines >= Self.declinesMax }
 
     /// Whether the request has waited for an agent that did not come back.
     var hasWaited: Bool { patience != nil }
@@ -393,6 +397,7 @@ struct RouteMachine: Sendable {
         let deadline = min(lostAt + max(facts.reconnectWait, atLeast), patience ?? .never)
         guard facts.isStaying, facts.now < deadline else { return nil }
         patience = deadline
+        waitsWithoutNotice = !facts.hasCurrentAnswer
         return .waitForAgent(lostAt: lostAt, until: isOutdated ? min(deadline, facts.now + Self.declinedTime) : deadline)
     }
 }

@@ -1,7 +1,7 @@
 // What this worker knows of endpoints: its own tunnels, a cached copy of the supervisor's answer, and who waits for one.
 //
 // The supervisor's table is the truth. An answer is cached until the supervisor says that the endpoint changed
-// (`routeChanged`, sent to every worker before anybody can rely on the change). "Nobody has it" is never cached: a question
+// (`routeChanged`, sent before anybody can rely on the change). "Nobody has it" is never cached: a question
 // costs some microseconds, and a stale no would refuse an agent that has just come. A flood of unknown names is held by
 // the rate of questions instead.
 
@@ -62,6 +62,8 @@ final class Endpoint {
     var user: (version: Int, quotas: OwnerQuotas?, mark: OwnerMark?) = (0, nil, nil)
     private var turn = 0
     fileprivate var isAsked = false
+    /// Whether the supervisor's last answer knew the endpoint, and no change has been reported since.
+    fileprivate var hasCurrentAnswer = false
     /// Whether the table has it; one that was forgotten is of no use to whoever still holds it.
     fileprivate(set) var isKnown = true
     /// Its requests that have memory reserved (`Downloads`).
@@ -87,6 +89,9 @@ final class Endpoint {
         for index in name.indices where name[index] != bytes[index] { return false }
         return true
     }
+
+    /// Whether the supervisor will report the endpoint's next change to this worker (Supervisor/Routes/RouteWatchers.swift).
+    var isWatched: Bool { hasCurrentAnswer || !tunnels.isEmpty }
 
     /// Whether a data connection waits here.
     var hasIdleData: Bool { data?.hasIdle ?? false }
@@ -256,6 +261,7 @@ final class RouteTable {
         facts.isDirect = endpoint.isDirect
         facts.hasNodes = !endpoint.remote.isEmpty
         facts.lostAt = endpoint.lostAt
+        facts.hasCurrentAnswer = endpoint.hasCurrentAnswer
         guard let known = endpoint.route else { return facts }
         let isReachable: (RouteEntry) -> Bool = { [worker, isLinked] in $0.worker == worker || isLinked($0.worker) }
         facts.workers = known.allSatisfy(isReachable) ? known : known.filter(isReachable)
@@ -290,6 +296,7 @@ final class RouteTable {
     ) -> (endpoint: Endpoint, waiting: [Router]) {
         let endpoint = endpoint(named: name)
         endpoint.isAsked = false
+        endpoint.hasCurrentAnswer = !entries.isEmpty || !remote.isEmpty || lostAt != nil
         endpoint.route = entries
         endpoint.remote = remote
         endpoint.lostAt = lostAt
@@ -320,6 +327,7 @@ final class RouteTable {
         let remote = endpoint.tunnels.isEmpty ? [] : endpoint.remote
         endpoint.route = nil
         endpoint.remote = remote
+        endpoint.hasCurrentAnswer = false
         endpoint.agentMayBeBack()
     }
 

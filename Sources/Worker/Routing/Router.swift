@@ -104,6 +104,8 @@ final class Router {
         let decision = route.machine.next(event, facts, using: &port.routes.random)
         if case .stay = decision { return }
         stopWaiting()
+        // A data connection or a chosen agent serves the request without a lookup. But only a watched endpoint's agents are cached.
+        if !endpoint.isWatched, facts.isServedHere || facts.agent != nil { port.ask(endpoint, for: nil) }
         switch decision {
         case .stay: break
         case .serveHere:

@@ -66,8 +66,10 @@ final class DataTable {
         count += 1
         entrances.lease(channel, .upstream)
         if !review.isScheduled { review.schedule(after: DataKeepAlive.reviewInterval) }
-        pool(of: routes.endpoint(named: endpoint.name))
-            .add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token, mayLeaveTLS: mayLeaveTLS)
+        let current = routes.endpoint(named: endpoint.name)
+        let isNewPool = current.data == nil
+        pool(of: current).add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token, mayLeaveTLS: mayLeaveTLS)
+        if isNewPool { current.agentMayBeBack() }
     }
 
     private func reviewKeepAlive() {
