@@ -10,7 +10,7 @@ import Testing
     private static let users = #"[{"name":"ada","state":"online","online":["ada-blog","ada-db","ada-wiki"],"note":"on leave"}]"#
 
     private func lines(_ listing: Listing, _ json: String, columns: Int) throws -> [String] {
-        let answer = try #require(JSONValue(document: Array(json.utf8)))
+        let answer = try JSONValue.parse(Array(json.utf8).span)
         return listing.text(answer, columns: columns, now: 0).split(separator: "\n").map(String.init)
     }
 
