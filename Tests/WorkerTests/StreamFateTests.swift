@@ -59,6 +59,8 @@ import Testing
             "token-wanted/1/2/3/4/5": .tokenWanted(listener: 1, marks: TokenMarks(key: 2, subject: 3, id: 4), node: 5),
             "token/1/2/3/4/18446744073709551615": .token(listener: 1, marks: TokenMarks(key: 2, subject: 3, id: 4), expiry: .max),
             "given-up/1/2": .givenUp(session: 2, listener: 1),
+            "shed/1": .shed(listener: 1),
+            "shed-refused/1": .shedRefused(listener: 1),
             "lost/2/1": .lost(session: 2, hasMoved: true),
         ]
         for (words, kind) in texts {
