@@ -68,34 +68,33 @@ import Testing
         for _ in 0..<8 { lateness.add(.milliseconds(200), at: at(0)) }
         #expect(lateness.lateUntil > at(0) && lateness.lateUntil < at(1_000))
         for _ in 0..<40 { lateness.add(.milliseconds(1), at: at(0)) }
-        #expect(lateness.busyUntil == at(0))
+        #expect(lateness.lateUntil == at(0))
     }
 
-    /// What 100 turns do with a flood of new TLS connections.
-    private func intake(_ load: IntakeShare.Load, requests: Int, admits: Bool) -> (sorted: Int, admitted: Int) {
-        var share = IntakeShare()
-        var done = (sorted: 0, admitted: 0)
-        for _ in 0..<100 {
-            share.beginTurn(load, requests: requests)
-            while share.maySort {
-                share.sorted()
-                done.sorted += 1
+    @Test func newConnectionsGetIdleTurnsAndABoundedShareOfBusyOnes() {
+        // What 64 equal turns admit. `sorts`: how many connections are sorted for each admitted one.
+        let rows: [(events: Int, requests: Int, isSecure: Bool, sorts: Int, admitted: Int)] = [
+            (0, 0, true, 16, 64),
+            (0, 0, false, 0, 256),
+            (1, 0, true, 0, 1),
+            (32, 16, true, 0, 32),
+            (1, 16, true, 0, 32),
+            (32, 16, true, 16, 8),
+            (.max, 0, true, 0, 256),
+        ]
+        for row in rows {
+            var share = IntakeShare()
+            var admitted = 0
+            for _ in 0..<64 {
+                share.beginTurn(events: row.events, requests: row.requests)
+                while share.hasCredit {
+                    share.admitted(withHandshake: row.isSecure)
+                    admitted += 1
+                    for _ in 0..<row.sorts { share.sorted() }
+                }
             }
-            while admits, share.mayAdmit {
-                share.admitted(withHandshake: true)
-                done.admitted += 1
-            }
+            #expect(admitted == row.admitted, "\(row)")
         }
-        return done
-    }
-
-    @Test func newConnectionsGetABoundedShare() {
-        #expect(intake(.light, requests: 0, admits: true) == (3_200, 400))
-        #expect((1...900).contains(intake(.busy, requests: 16, admits: false).sorted))
-        #expect(intake(.busy, requests: 0, admits: false).sorted > 0)
-        #expect((1...50).contains(intake(.saturated, requests: 16, admits: true).admitted))
-        let flood = intake(.busy, requests: 0, admits: true)
-        #expect(flood.sorted >= 3 * flood.admitted)
     }
 
     @Test func firstBytesNameTheirTarget() {
