@@ -1,12 +1,13 @@
 // The visitors of `perf/overload`. Requests for 4 KiB begin on schedule, however many still wait, and give up after 5 seconds.
 //
-//     crowd KIND CONNECTIONS RATE SCHEME ADDRESS PORT HOST
+//     crowd KIND CONNECTIONS RATE SCHEME ADDRESS PORT HOST FIRST
 //
 // KIND is one of these:
 //   pool      HTTP/1.1. A request takes an idle connection, or opens one.
 //   connect   HTTP/1.1, with a new connection and a full handshake for each request
 //   retry     HTTP/2. The connections take turns. Each second, an unanswered request is cancelled and sent again.
 // With RATE 0, CONNECTIONS requests are always under way. SCHEME is https or http.
+// The FIRST requests begin together, which opens a pool of that size.
 // Connections come from 10.0.0.192/28. It prints its running totals as JSON four times a second, until it is killed.
 #include <arpa/inet.h>
 #include <errno.h>
@@ -301,6 +302,14 @@ static void report(double seconds) {
     fflush(stdout);
 }
 
+// The schedule starts afterwards. Otherwise, slow handshakes would make the pool larger.
+static void open_pool(int size) {
+    for (int index = 0; index < MIN(size, connection_count); index += 1) begin_request();
+    struct epoll_event event;
+    while (waiting > 0 && epoll_wait(poller, &event, 1, 1000) == 1) serve(event.data.ptr);
+    begun = 0;
+}
+
 static void run(double rate) {
     double began_at = now(), reported_at = 0;
     int pause_milliseconds = rate > 0 ? (int)MAX(2, MIN(50, 1000 / rate)) : 50;
@@ -319,7 +328,7 @@ static void run(double rate) {
 }
 
 int main(int count, char **words) {
-    require(count == 8 && strlen(words[7]) < 127, "usage: crowd KIND CONNECTIONS RATE SCHEME ADDRESS PORT HOST");
+    require(count == 9 && strlen(words[7]) < 127, "usage: crowd KIND CONNECTIONS RATE SCHEME ADDRESS PORT HOST FIRST");
     signal(SIGPIPE, SIG_IGN);
     if (strcmp(words[1], "connect") == 0) kind = CONNECT;
     if (strcmp(words[1], "retry") == 0) kind = RETRY;
@@ -345,5 +354,6 @@ int main(int count, char **words) {
         require(connection->output != NULL && connection->requests != NULL, "out of memory");
         push(&closed, connection);
     }
+    open_pool(atoi(words[8]));
     run(atof(words[3]));
 }

@@ -86,6 +86,8 @@ class Gateway:
     def __init__(self, bench: Bench, variant: Variant, cleanup: ExitStack) -> None:
         self.bench = bench
         self.variant = variant
+        self.service_port: int = bench.service_port
+        self.heavy_owners = ["ada"]
         self.scheme = "https" if variant.has_tls else "http"
         self.certificate = peer_tls.make_certificate(bench.folder)
         self.nodes = [Node(bench, number + 1, cleanup) for number in range(variant.nodes)]
@@ -141,13 +143,16 @@ class Piko(Gateway):
         for node in others:
             join = printed_words(self.bench, "invite-node", "--address", first.address, *self.control_flags(first))
             self.start_node(node, *join[2:])
-        self.tokens = {user: self.invite(user) for user in ("ada", "bob", "eve") if self.variant.has_tls}
+        self.tokens = {user: self.invite(user) for user in (*self.heavy_owners, "bob", "eve") if self.variant.has_tls}
         uploads = {"endpoint_id": "ada-uploads", "addr": f"127.0.0.1:{upload_port}"}
-        streams = {"endpoint_id": "ada-streams", "addr": f"127.0.0.1:{self.bench.service_port}", "protocol": "tcp"}
+        streams = {"endpoint_id": "ada-streams", "addr": f"127.0.0.1:{self.service_port}", "protocol": "tcp"}
         if self.variant.has_tls:
             streams["port"] = "any"
         self.agents = [self.start_agent("ada", uploads, streams), self.start_agent("bob")]
         self.agents[0].wait_for(r'(?s)("connected".*?){3}')
+        for owner in self.heavy_owners[1:]:
+            self.agents.append(self.start_agent(owner))
+            self.agents[-1].wait_for('"connected"')
 
     def control_flags(self, node: Node) -> list[object]:
         return ["--server.control-socket", self.bench.folder / f"{node.address}.sock"]
@@ -170,7 +175,7 @@ class Piko(Gateway):
         if self.variant.has_tls:
             tls = {"root_cas": str(self.certificate), "server_name": DOMAIN}
             connect = {"url": f"https://{address}:{PROXY_PORT}", "token": self.tokens[user], "tls": tls}
-        listeners = [{"endpoint_id": user, "addr": f"127.0.0.1:{self.bench.service_port}"}, *more_listeners]
+        listeners = [{"endpoint_id": user, "addr": f"127.0.0.1:{self.service_port}"}, *more_listeners]
         path = self.bench.folder / f"{user}.yaml"
         path.write_text(json.dumps({"connect": connect, "listeners": listeners, "grace_period": "1s"}))
         agent: Program = self.bench.start(f"agent-{user}", [self.bench.binaries / "piko", "agent", "start", "--config.path", path])
@@ -190,17 +195,18 @@ class Haproxy(Gateway):
     """With TLS, the hops speak HTTP/2 to each other. That needs the least CPU time and memory."""
 
     def start(self, upload_port: int) -> None:
-        service = f"127.0.0.1:{self.bench.service_port}"
+        service = f"127.0.0.1:{self.service_port}"
         tls = f"{peer_tls.connecting('haproxy', self.certificate)} alpn h2" if self.variant.has_tls else ""
         # Bob's agent has ports of its own.
         bob_offset = 1000
         self.agents = [
-            self.start_hop([], 1, {"ada": service, "ada-uploads": f"127.0.0.1:{upload_port}"}, service),
+            self.start_hop([], 1, {**dict.fromkeys(self.heavy_owners, service), "ada-uploads": f"127.0.0.1:{upload_port}"}, service),
             self.start_hop([], 1, {"bob": service}, service, bob_offset),
         ]
         address = RUNNER
         for node in reversed(self.nodes):
-            ports = {"ada": PROXY_PORT, "ada-uploads": PROXY_PORT, "bob": PROXY_PORT + (bob_offset if address == RUNNER else 0)}
+            ports = dict.fromkeys([*self.heavy_owners, "ada-uploads"], PROXY_PORT)
+            ports["bob"] = PROXY_PORT + (bob_offset if address == RUNNER else 0)
             targets = {endpoint: f"{address}:{port} {tls}" for endpoint, port in ports.items()}
             self.start_hop(node.prefix, self.variant.workers, targets, f"{address}:{STREAM_PORT}")
             address = node.address

@@ -16,6 +16,7 @@ from .gateways import STREAM_PORT, Gateway
 SLOW_BYTES_PER_SECOND = 62_500
 PIECE_BYTES = 32_768
 PHOTOS, PHOTO_BYTES = 60, 400_000
+SCRIPTS, SCRIPT_BYTES = 30, 2_000
 ARRIVAL_SECONDS = 4
 TIMEOUT_SECONDS = 600
 DATA, HEADERS, RESET, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 3, 4, 6, 8
@@ -39,6 +40,24 @@ def wait_for_hangup(peer: socket.socket) -> None:
 
 def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
     return len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream) + payload
+
+
+GREETING = (
+    b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+    + frame(SETTINGS, 0, 0, struct.pack(">HI", INITIAL_WINDOW_SIZE, STREAM_WINDOW))
+    + frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", CONNECTION_WINDOW))
+)
+
+
+def request_frame(stream: int, endpoint: str, path: str, upload_bytes: int = 0) -> bytes:
+    def text(value: str) -> bytes:
+        return bytes([len(value)]) + value.encode()
+
+    # HPACK for https, the path and the authority. GET or POST goes before it, and Content-Length after it.
+    target = b"\x87\x04" + text(path) + b"\x01" + text(f"{endpoint}.{DOMAIN}")
+    if upload_bytes:
+        return frame(HEADERS, END_HEADERS, stream, b"\x83" + target + b"\x0f\x0d" + text(str(upload_bytes)))
+    return frame(HEADERS, END_STREAM | END_HEADERS, stream, b"\x82" + target)
 
 
 def read_frame(reader: BufferedIOBase) -> tuple[int, int, int, bytes]:
@@ -80,8 +99,9 @@ class Visitor:
 
     transfers = 1
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: Gateway, owner: str = "ada") -> None:
         self.gateway = gateway
+        self.owner = owner
         self.peer: socket.socket | None = None
         self.complete = 0
         self.lost = 0
@@ -146,50 +166,54 @@ class Browser(Visitor):
     transfers = PHOTOS
 
     def connect(self) -> socket.socket:
-        return self.gateway.visit("ada", TIMEOUT_SECONDS, "h2")
-
-    def ask(self, peer: socket.socket, streams: set[int]) -> None:
-        path, host = f"/bytes/{PHOTO_BYTES}".encode(), f"ada.{DOMAIN}".encode()
-        # HPACK for GET, https, the path and the authority.
-        headers = b"\x82\x87\x04%c%s\x01%c%s" % (len(path), path, len(host), host)
-        frames = [frame(SETTINGS, 0, 0, struct.pack(">HI", INITIAL_WINDOW_SIZE, STREAM_WINDOW))]
-        frames += [frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", CONNECTION_WINDOW))]
-        frames += [frame(HEADERS, END_STREAM | END_HEADERS, stream, headers) for stream in sorted(streams)]
-        peer.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"".join(frames))
+        return self.gateway.visit(self.owner, TIMEOUT_SECONDS, "h2")
 
     def transfer(self, peer: socket.socket) -> None:
-        waiting = set(range(1, 2 * PHOTOS, 2))
-        received: Counter[int] = Counter()
-        since_pause = 0
-        self.ask(peer, waiting)
+        self.received: Counter[int] = Counter()
+        streams = range(1, 2 * self.transfers, 2)
+        peer.sendall(GREETING)
         with peer.makefile("rb") as reader:
-            while waiting:
-                kind, flags, stream, payload = read_frame(reader)
-                if kind in (SETTINGS, PING) and not flags & ACK:
-                    peer.sendall(frame(kind, ACK, 0, payload if kind == PING else b""))
-                if kind == DATA:
-                    received[stream] += len(payload)
-                    since_pause += len(payload)
-                if stream in waiting and (kind == RESET or flags & END_STREAM):
-                    waiting.remove(stream)
-                    self.end_photo(received[stream])
-                if self.is_slow and since_pause >= PIECE_BYTES:
-                    time.sleep(since_pause / SLOW_BYTES_PER_SECOND)
-                    since_pause = 0
-                # The window reopens when half of it is used.
-                if kind == DATA and received.total() % (CONNECTION_WINDOW // 2) < len(payload):
-                    peer.sendall(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", CONNECTION_WINDOW // 2)))
+            self.load(peer, reader, streams[:-PHOTOS], SCRIPT_BYTES)
+            self.load(peer, reader, streams[-PHOTOS:], PHOTO_BYTES)
 
-    def end_photo(self, size: int) -> None:
-        if size == PHOTO_BYTES:
+    def load(self, peer: socket.socket, reader: BufferedIOBase, streams: range, size: int) -> None:
+        waiting = set(streams)
+        since_pause = 0
+        peer.sendall(b"".join(request_frame(stream, self.owner, f"/bytes/{size}") for stream in streams))
+        while waiting:
+            kind, flags, stream, payload = read_frame(reader)
+            if kind in (SETTINGS, PING) and not flags & ACK:
+                peer.sendall(frame(kind, ACK, 0, payload if kind == PING else b""))
+            if kind == DATA:
+                self.received[stream] += len(payload)
+                since_pause += len(payload)
+            if stream in waiting and (kind == RESET or flags & END_STREAM):
+                waiting.remove(stream)
+                self.end_file(is_whole=self.received[stream] == size)
+            if self.is_slow and since_pause >= PIECE_BYTES:
+                time.sleep(since_pause / SLOW_BYTES_PER_SECOND)
+                since_pause = 0
+            # The window reopens when half of it is used.
+            if kind == DATA and self.received.total() % (CONNECTION_WINDOW // 2) < len(payload):
+                peer.sendall(frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", CONNECTION_WINDOW // 2)))
+
+    def end_file(self, is_whole: bool) -> None:
+        if is_whole:
             self.complete += 1
         else:
             self.lost += 1
 
 
+class BrowserWithScripts(Browser):
+    """Loads small files first, so that its connection looks harmless when it asks for the photos."""
+
+    transfers = SCRIPTS + PHOTOS
+
+
 class SlowCrowd:
     def __init__(self, gateway: Gateway, kind: type[Visitor], count: int) -> None:
-        self.visitors = [kind(gateway) for _ in range(count)]
+        owners = gateway.heavy_owners
+        self.visitors = [kind(gateway, owners[number % len(owners)]) for number in range(count)]
         self.threads: list[threading.Thread] = []
 
     def arrive(self) -> None:
@@ -197,6 +221,10 @@ class SlowCrowd:
         for index, visitor in enumerate(self.visitors):
             time.sleep(max(0, began + ARRIVAL_SECONDS * index / len(self.visitors) - time.monotonic()))
             self.threads.append(in_background(visitor.run))
+
+    def add(self, visitor: Visitor) -> None:
+        self.visitors.append(visitor)
+        self.threads.append(in_background(visitor.run))
 
     def finish(self, timeout: float) -> None:
         """Reads the rest at full speed."""

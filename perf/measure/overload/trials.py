@@ -8,14 +8,17 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass
 
 from ..processes import Failure
-from . import slow
-from .crowds import PATIENCE_SECONDS, Crowd, Kind
+from . import busy_day, slow
+from .crowds import PATIENCE_SECONDS, Crowd, Kind, Rates
 from .gateways import Haproxy, Piko
 from .watch import Watch
 
 CAPACITY_SECONDS = 3
 RECOVERY_SECONDS_MAX = 30
 STEADY_SECONDS = 2
+# The neighbour starts with a connection for each request of this time.
+FIRST_POOL_SECONDS = 0.25
+NEW_VISITORS_PER_SECOND = 4
 
 
 @dataclass(frozen=True)
@@ -27,6 +30,9 @@ class Spike:
     neighbour_kind: Kind = "pool"
     neighbour_times: float = 0.4
     seconds: float = 18
+    pool_max: float = math.inf
+    # So many customers share Ada's part.
+    owners: int = 1
 
 
 @dataclass(frozen=True)
@@ -36,15 +42,34 @@ class Transfers:
     seconds: float = 22
     must_finish: bool = False
     has_cpu_limit: bool = False
+    owners: int = 1
 
 
-LOADS: dict[str, Spike | Transfers] = {
+@dataclass(frozen=True)
+class BusyDay:
+    """Only Piko has a budget to fill. The load lasts as long as its visits."""
+
+    budget_share: float
+    seconds: float = 0
+    owners: int = 1
+
+
+Load = Spike | Transfers | BusyDay
+LOADS: dict[str, Load] = {
+    "busy-day": BusyDay(0.4),
     **{f"spike-{times}": Spike("pool", times) for times in (1, 2, 3, 4)},
+    "bounded-pools": Spike("pool", 3, pool_max=1024),
+    # The neighbour stays within an equal share.
+    "many-owners": Spike("pool", 3, neighbour_times=0.04, owners=12),
     "handshakes": Spike("connect", 3.1, neighbour_kind="connect", neighbour_times=0.1),
     "retries": Spike("retry", 3),
     # This outlasts the 30 seconds that a request may wait for a stream.
     "browsers-70": Transfers(slow.Browser, 70, seconds=36, must_finish=True),
     "browsers-700": Transfers(slow.Browser, 700),
+    "scripts-70": Transfers(slow.BrowserWithScripts, 70, seconds=36, must_finish=True),
+    "scripts-700": Transfers(slow.BrowserWithScripts, 700),
+    "two-owners-70": Transfers(slow.BrowserWithScripts, 70, seconds=36, must_finish=True, owners=2),
+    "two-owners-700": Transfers(slow.BrowserWithScripts, 700, owners=2),
     "stalled-uploads": Transfers(slow.StalledUpload, 700),
     "slow-uploads": Transfers(slow.SlowUpload, 700),
     "stalled-streams": Transfers(slow.StalledStream, 700),
@@ -72,8 +97,15 @@ def duration(seconds: float) -> str:
     return f"{seconds:.1f} s" if seconds < math.inf else "FAILED"
 
 
+def answered_share(crowd: Crowd, seconds: float) -> str:
+    rates = crowd.rates(seconds)
+    if not rates.answered:
+        return "0%"
+    return f"{min(1, rates.answered / crowd.rate):.0%} in {rates.mean_delay:.2f} s"
+
+
 class Trial:
-    def __init__(self, gateway: Piko | Haproxy, load: Spike | Transfers, options: Namespace, cleanup: ExitStack) -> None:
+    def __init__(self, gateway: Piko | Haproxy, load: Load, options: Namespace, cleanup: ExitStack) -> None:
         self.gateway = gateway
         self.load = load
         self.options = options
@@ -87,6 +119,8 @@ class Trial:
     def run(self) -> dict[str, str]:
         if isinstance(self.load, Spike):
             self.run_spike(self.load)
+        elif isinstance(self.load, BusyDay):
+            self.run_busy_day(self.load)
         else:
             self.run_transfers(self.load)
         self.recover()
@@ -97,6 +131,7 @@ class Trial:
         return self.gateway.serves("ada") and self.gateway.serves("bob")
 
     def start_gateway(self) -> None:
+        self.gateway.heavy_owners += [f"owner{number}" for number in range(1, self.load.owners)]
         self.gateway.start(self.uploads.port)
         if time_when(self.serves_both, time.monotonic() + 30) == math.inf:
             raise Failure("the gateway does not answer without load; --keep saves its logs")
@@ -120,26 +155,39 @@ class Trial:
     def run_spike(self, load: Spike) -> None:
         self.start_gateway()
         capacity = self.measure_capacity(load.kind)
-        self.neighbour = Crowd(self.gateway, "bob", load.neighbour_kind, capacity * (self.options.neighbour or load.neighbour_times))
-        time.sleep(1)
-        # Opening the neighbour's pool must not be the overload.
-        time_when(self.is_normal, time.monotonic() + 10)
-        self.gateway.limit_cpu(self.options.cpu)
-        time.sleep(2.5)
-        self.figures["neighbour before"] = self.neighbour_share(2)
+        self.start_neighbour(load, capacity * (self.options.neighbour or load.neighbour_times))
         self.start_watching()
-        with closing(Crowd(self.gateway, "ada", load.kind, capacity * load.times - self.neighbour.rate)) as crowd:
+        rate = capacity * load.times - self.neighbour.rate
+        with ExitStack() as running:
+            crowds = [Crowd(self.gateway, owner, load.kind, rate / load.owners, load.pool_max) for owner in self.gateway.heavy_owners]
+            newcomers = Crowd(self.gateway, "bob", "connect", NEW_VISITORS_PER_SECOND)
+            for crowd in (*crowds, newcomers):
+                running.callback(crowd.close)
             time.sleep(PATIENCE_SECONDS)
             self.connect_new_agent()
             sleep_until(self.began + self.seconds)
-            ada, bob = crowd.rates(self.measured_seconds), self.neighbour.rates(self.measured_seconds)
-            self.figures["neighbour"] = self.neighbour_share(self.measured_seconds)
-        answered = ada.answered + bob.answered
+            total = Rates(*map(sum, zip(*(crowd.rates(self.measured_seconds) for crowd in (*crowds, self.neighbour)), strict=True)))
+            self.figures["neighbour"] = answered_share(self.neighbour, self.measured_seconds)
+            self.figures["neighbour's new visitors"] = answered_share(newcomers, self.measured_seconds)
+        # A full pool sends nothing.
+        is_too_low = load.pool_max == math.inf and total.sent < 0.9 * rate + self.neighbour.rate
         self.figures["capacity"] = f"{capacity:.0f}/s"
-        self.figures["offered"] = f"{(ada.sent + bob.sent) / capacity:.1f} times" + (" (TOO LOW)" if ada.sent < 0.9 * crowd.rate else "")
-        self.figures["answers in time"] = f"{answered:.0f}/s, {answered / capacity:.0%}"
-        self.figures["refused, broken, late"] = f"{ada.refused + bob.refused:.0f}, {ada.broken + bob.broken:.0f}, {ada.late + bob.late:.0f}/s"
-        self.figures["dials"] = f"{ada.dials + bob.dials:.0f}/s"
+        self.figures["offered"] = f"{total.sent / capacity:.1f} times" + (" (TOO LOW)" if is_too_low else "")
+        self.figures["answers in time"] = f"{total.answered:.0f}/s, {total.answered / capacity:.0%}"
+        self.figures["refused, broken, late"] = f"{total.refused:.0f}, {total.broken:.0f}, {total.late:.0f}/s"
+        self.figures["dials"] = f"{total.dials:.0f}/s"
+
+    def start_neighbour(self, load: Spike, rate: float) -> None:
+        pool = rate * FIRST_POOL_SECONDS if load.neighbour_kind == "pool" else 0
+        self.neighbour = Crowd(self.gateway, "bob", load.neighbour_kind, rate, load.pool_max, first_pool=pool)
+        self.neighbour.wait_until_open()
+        time.sleep(1)
+        # Opening the neighbour's pool must not be the overload.
+        time_when(self.is_normal, time.monotonic() + 10)
+        if pool:
+            self.figures["neighbour's first pool"] = f"{self.neighbour.dials()} connections"
+        # The quota begins with the spike. Its pauses would grow the pool beforehand, by a different amount for each system.
+        self.gateway.limit_cpu(self.options.cpu)
 
     def connect_new_agent(self) -> None:
         if isinstance(self.gateway, Piko):
@@ -147,28 +195,37 @@ class Trial:
             connected = time_when(lambda: '"connected"' in agent.log_path.read_text(), self.began + self.seconds)
             self.figures["new agent"] = duration(connected - agent.started_at)
 
-    def run_transfers(self, load: Transfers) -> None:
+    def start_with_memory_limit(self) -> None:
         for node in self.gateway.nodes:
             node.group.limit_memory(self.options.memory << 20)
         self.start_gateway()
-        if load.has_cpu_limit:
-            self.gateway.limit_cpu(self.options.cpu)
         self.neighbour = Crowd(self.gateway, "bob", "connect", 8)
         self.start_watching()
+
+    def run_transfers(self, load: Transfers) -> None:
+        self.start_with_memory_limit()
+        if load.has_cpu_limit:
+            self.gateway.limit_cpu(self.options.cpu)
         with closing(slow.SlowCrowd(self.gateway, load.kind, load.count)) as crowd:
             crowd.arrive()
             sleep_until(self.began + self.seconds)
-            self.figures["neighbour"] = self.neighbour_share(self.measured_seconds)
+            self.figures["neighbour"] = answered_share(self.neighbour, self.measured_seconds)
             if load.must_finish:
                 crowd.finish(timeout=120)
             self.figures["transfers"] = crowd.summary()
         self.uploads.resume.set()
 
-    def neighbour_share(self, seconds: float) -> str:
-        rates = self.neighbour.rates(seconds)
-        if not rates.answered:
-            return "0%"
-        return f"{min(1, rates.answered / self.neighbour.rate):.0%} in {rates.mean_delay:.2f} s"
+    def run_busy_day(self, load: BusyDay) -> None:
+        self.gateway.service_port = self.cleanup.enter_context(closing(busy_day.Service())).server_port
+        self.start_with_memory_limit()
+        idle = busy_day.time_visits(self.gateway)
+        with closing(slow.SlowCrowd(self.gateway, busy_day.SlowDownload, 0)) as crowd:
+            busy_day.fill(self.gateway, crowd, load.budget_share)
+            for name, seconds in busy_day.time_visits(self.gateway).items():
+                verdict = "" if seconds <= 2 * idle[name] + 1 else " (TOO SLOW)"
+                self.figures[name] = f"{duration(seconds)}, idle {duration(idle[name])}{verdict}"
+            self.figures["budget in use"] = f"{busy_day.used_share(self.gateway):.0%}"
+            self.figures["transfers"] = crowd.summary()
 
     def is_normal(self) -> bool:
         rates = self.neighbour.rates(1)
