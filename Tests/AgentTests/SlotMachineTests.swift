@@ -70,7 +70,7 @@ private struct Simulation {
         for request in requestsByEnd.removeValue(forKey: now) ?? [] {
             open -= 1
             machine.noteAnswer(after: .milliseconds(now - request.started))
-            if let ticket = request.ticket { machine.accept(ticket) }
+            if let ticket = request.ticket { machine.accept(ticket, now: instant(now)) }
             idleSince.append(now)
             check()
         }
@@ -120,10 +120,30 @@ private struct Simulation {
         var machine = SlotMachine()
         _ = machine.begin(now: instant(0))
         let later = machine.begin(now: instant(0))
-        machine.accept(later)
+        machine.accept(later, now: instant(0))
         let decisions = [2_400, 2_500, 60_000].map { machine.decide(idleSince: instant(0), now: instant($0)) }
         #expect(decisions == [.keep, .close, .keep])
         #expect(!machine.mayClose)
+    }
+
+    /// The service has one slot, and takes every `stride`th of the waiting connections.
+    @Test(arguments: 1...12)
+    func noOrderOfAcceptingStrandsAConnection(stride: Int) {
+        var machine = SlotMachine()
+        var waiting = (0..<20).map { machine.begin(now: instant($0 * 20)) }
+        var idleSince: Instant?
+        var index = 0
+        for step in 40..<1_000 where !waiting.isEmpty {
+            let now = instant(step * 10)
+            if let since = idleSince {
+                if machine.mayClose, machine.decide(idleSince: since, now: now) == .close { idleSince = nil }
+            } else {
+                index = (index + stride) % waiting.count
+                machine.accept(waiting.remove(at: index), now: now)
+                idleSince = now
+            }
+        }
+        #expect(waiting.isEmpty)
     }
 
     @Test func aDistantServiceGetsTimeForItsHandshake() {

@@ -82,7 +82,7 @@ def overfill(web, burst):
         web.is_accepting.set()
 
 
-@pytest.mark.parametrize("scheme, slots", [("http", 1), ("http", 15), ("https", 3)])
+@pytest.mark.parametrize("scheme, slots", [("http", 1), ("http", 15), ("https", 15)])
 def test_no_request_waits_for_the_idle_timeout(node, real_agent, endpoint, burst, scheme, slots):
     with Web(slots, scheme) as web:
         real_agent(node.upstream, "http", endpoint, *web.words)

@@ -26,7 +26,7 @@ final class SlotWatch {
             let time = watch.loop.now - started
             watch.fastest = min(watch.fastest ?? time, time)
             watch.machine.noteAnswer(after: time)
-            watch.machine.accept(ticket)
+            watch.machine.accept(ticket, now: watch.loop.now)
             watch.checkSoon()
         }
     }

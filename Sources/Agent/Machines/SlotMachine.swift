@@ -40,6 +40,9 @@ struct SlotMachine {
     private var closesDue = 0
     /// The close for each overdue connection may be repeated once.
     private var repeatsLeft = 0
+    private var closedAt: Instant?
+    /// Whether a waiting connection was answered soon after the latest close. Closes then go on, in whatever order the service accepts.
+    private var hasCloseHelped = false
     private var answerTimes: [Duration] = []
     /// When the rate limit will permit a whole burst again.
     private var refilledAt = Instant(nanoseconds: 0)
@@ -47,7 +50,7 @@ struct SlotMachine {
     var isWaiting: Bool { !waitingSince.isEmpty }
 
     /// Whether a close is due, or time alone can make it so.
-    var mayClose: Bool { closesDue > 0 || firstUnexpired < nextTicket }
+    var mayClose: Bool { closesDue > 0 || hasCloseHelped || firstUnexpired < nextTicket }
 
     /// The median, or the latest if that is longer. A burst's quick answers come first, so the median alone lags behind.
     private var usualAnswerTime: Duration? {
@@ -71,7 +74,8 @@ struct SlotMachine {
     }
 
     /// The service has accepted this connection, and so probably all earlier ones.
-    mutating func accept(_ ticket: Ticket) {
+    mutating func accept(_ ticket: Ticket, now: Instant) {
+        if let closedAt, let since = waitingSince[ticket], since < closedAt, now - closedAt < Self.patienceMax { hasCloseHelped = true }
         firstFresh = max(firstFresh, ticket)
         if ticket >= firstAfterOverdue { overdue.removeAll() }
         // A port forwarder may reorder a burst, so this connection may have taken a slot that was freed for another.
@@ -85,6 +89,7 @@ struct SlotMachine {
     /// The connection no longer waits, for whatever reason.
     mutating func end(_ ticket: Ticket) {
         waitingSince[ticket] = nil
+        if !isWaiting { hasCloseHelped = false }
         overdue.remove(ticket)
         closesDue = min(closesDue, overdue.count)
         repeatsLeft = min(repeatsLeft, overdue.count)
@@ -99,11 +104,14 @@ struct SlotMachine {
         if now - idleSince >= Self.spareAfter {
             firstUnexpired = markOverdue(from: firstUnexpired, after: Self.patienceMax, now: now)
             firstFresh = max(firstFresh, firstUnexpired)
+            if hasCloseHelped, let oldest = waitingSince.keys.min(), oldest < firstUnexpired { closesDue = max(closesDue, 1) }
+            hasCloseHelped = false
         }
         guard closesDue > 0 else { return .keep }
         guard refilledAt - now < Self.closeInterval * Self.burstMax else { return .limited }
         refilledAt = max(refilledAt, now) + Self.closeInterval
         closesDue -= 1
+        closedAt = now
         return .close
     }
 
