@@ -163,9 +163,9 @@ def test_the_loop_of_no_node_calls_a_file(joined, share, tenants, tmp_path, cert
         # Every poll runs at least once in this time.
         polled = time.monotonic() + 6
         share(first, first.invite("ada", "--host", SHOP), "ada", "--host", SHOP)
-        share(second, api("POST", "users/bob/invites", {})["token"], "bob")
+        share(second, json.loads(api.send("POST", "users/bob/invites", {}).body)["token"], "bob")
         for name in ("lost", "stolen"):
-            api("POST", "revocations", {"jti": name, "tenant": "*"})
+            assert api.send("POST", "revocations", {"jti": name, "tenant": "*"}).status < 300
         add_tenant(tenants, "globex")
         (tenants / "acme.key").write_text(KEY + "rotated")
         if certificates == "files":

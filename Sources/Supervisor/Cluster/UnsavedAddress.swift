@@ -20,7 +20,7 @@ final class UnsavedAddress: NodeFeature {
 
     private func save() {
         guard let move = parts.unsavedMove else { return }
-        parts.state.runAsOwner(on: queue, at: parts.state.path()) { [invocation = parts.invocation] in
+        parts.state.runAsOwner(on: queue, at: "\(parts.state.path())/\(StoredSettings.nodeName)") { [invocation = parts.invocation] in
             Result { () throws(ConfigError) in
                 let stored = try StoredSettings(invocation, environment: ProgramEnvironment.variables)
                 if move.isMissing(from: stored.node) { try OwnAddress.save(move, in: stored.folder) }

@@ -82,7 +82,8 @@ final class SettingsEditor {
 
     /// Runs `work` on a thread. Nothing else writes the settings meanwhile.
     func inspect<Value: Sendable>(_ work: @escaping @Sendable (SettingsFiles) -> Value, then done: @escaping (Value) -> Void) {
-        parts.state.runAsOwner(on: queue, at: parts.state.path(), { [files] in work(files) }, then: done)
+        let path = "\(parts.state.path())/\(StoredSettings.sharedName), or a file of the settings,"
+        parts.state.runAsOwner(on: queue, at: path, { [files] in work(files) }, then: done)
     }
 
     // MARK: Steps of a reload, for which the loop waits

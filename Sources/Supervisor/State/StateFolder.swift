@@ -80,8 +80,11 @@ final class StateFolder {
         }
     }
 
-    /// Set while the folder has not responded for several seconds.
-    var stall: String? { surveys.isStalled ? "\(surveys.path) does not respond; check its disk or mount" : nil }
+    /// Set while a look at the folder itself has hung for several seconds. A slow sync of one file doesn't count.
+    var stall: String? {
+        let isHung = disk.stalled.values.contains { $0.path == path() }
+        return isHung && !path().isEmpty ? "\(path()) does not respond; check its disk or mount" : nil
+    }
 
     /// Updates `space` soon.
     func measureSpace() {

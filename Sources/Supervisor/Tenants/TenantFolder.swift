@@ -100,7 +100,7 @@ struct TenantFolder: @unchecked Sendable {
         -> Bool
     {
         let hasChanged = refreshFiles(in: folder, environment, config)
-        progress?.reach(config.stateFolder)
+        progress?.reach("\(config.stateFolder)/\(TenantFileLedger.fileName)")
         if owners == nil, !entries.isEmpty { firstRecord = StateFile.peek(.tenantNames, config) }
         guard let heldStamps else { return hasChanged }
         stateStamps = OwnerFiles(folder: config.stateFolder).stamps
