@@ -18,7 +18,9 @@ public enum MemoryLimit {
 
     /// The lowest limit of the process's cgroup and its ancestors, or nil if there is none.
     public static func ofGroup(reading text: (_ path: String) -> String?) -> UInt64? {
-        let files = groups(text("/proc/self/cgroup") ?? "").flatMap { ["\($0)/memory.max", "\($0)/memory.limit_in_bytes"] }
+        // Above memory.high, the kernel slows a process down until it all but stops.
+        let names = ["memory.max", "memory.high", "memory.limit_in_bytes"]
+        let files = groups(text("/proc/self/cgroup") ?? "").flatMap { folder in names.map { "\(folder)/\($0)" } }
         return files.compactMap(text).compactMap(bytes).min()
     }
 

@@ -19,7 +19,7 @@ public enum OverloadCounter: Int, CaseIterable, Sendable {
 public enum OverloadGauge: Int, CaseIterable, Sendable {
     /// New connections that wait in the queue of their owner.
     case sortedConnections = 579
-    case heldBytes = 580
+    case bufferedBytes = 580
     case reservedBytes = 581
 }
 

@@ -148,8 +148,7 @@ final class ControlClient: MessageDelegate {
             worker.admission.isInShutdownDelay = fields.isShuttingDown
         case .drain(let milliseconds):
             worker.udp.leave()
-            worker.overload.connections.admitAll()
-            worker.overload.requests.startAll()
+            worker.overload.startAll()
             worker.drain.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .retire(let milliseconds):
             worker.udp.leave()
@@ -157,7 +156,9 @@ final class ControlClient: MessageDelegate {
             worker.retirement.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .siblingRetires(let id):
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }
-        case .admitTunnels where fields.isShuttingDown: worker.drain.sendAgentsAway()
+        case .admitTunnels where fields.isShuttingDown:
+            worker.overload.streams.startAll()
+            worker.drain.sendAgentsAway()
         case .admitTunnels(let admits): worker.admitTunnels(admits)
         case .ping(let number):
             worker.telemetry.heartbeats.beat(now: loop.now)

@@ -97,7 +97,7 @@ import Testing
         #expect(verdicts { $0.sysctls["fs.pipe-max-size"] = [65_536] } == ["pipes": .warn])
         #expect(verdicts { $0.sysctls["net.core.somaxconn"] = [128] } == ["backlog": .note])
         #expect(verdicts { $0.sysctls["net.ipv4.ip_local_port_range"] = [50_000, 50_099] } == ["local ports": .note])
-        #expect(verdicts { $0.socketPages = 250 } == ["socket memory": .warn])
+        #expect(verdicts { $0.socketWarning = "raise net.ipv4.tcp_mem" } == ["socket memory": .warn])
         #expect(verdicts { $0.sysctls["net.core.rmem_max"] = [4_096] } == ["UDP buffers": .note])
         #expect(verdicts { $0.sysctls = [:] }.values.allSatisfy { $0 == .note })
     }

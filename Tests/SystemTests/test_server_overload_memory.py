@@ -14,8 +14,9 @@ import time
 import pytest
 
 import abilities
+from clusters import status
 from peer.http1 import Connection, request, wait_until
-from peer.http2 import CANCEL, DATA, RESET, WINDOW, frame, head, message
+from peer.http2 import CANCEL, DATA, RESET, WINDOW, connect, frame, head, message
 from programs import HEAVY, SLOW, Program, kill, metric, resident_bytes
 from support.admin import metrics
 from support.grpc_calls import call, tool  # noqa: F401
@@ -36,6 +37,8 @@ LIMIT = 64 << 20
 BUDGET = LIMIT // 2
 PHOTO_BYTES = 400_000
 PHOTO, VIDEO = f"/bytes/{PHOTO_BYTES}", f"/bytes/{1 << 40}"
+
+both_transports = pytest.mark.parametrize("transport", ["mux", "direct"])
 
 
 @pytest.fixture
@@ -160,18 +163,111 @@ def test_http2_requests_to_a_hanging_service_hold_no_neighbour_back(start, tunne
     assert counted(node, "requests_held") == before
 
 
+# A busy day
+
+
+@pytest.fixture
+def busy_node(start, share, stack):
+    """Stalled downloads of BUSY hold 40% of its budget."""
+    node = start(tls=True)
+    share(node, BUSY, CALM)
+    fill(stack, node, BUDGET * 0.4)
+    return node
+
+
+def wait_started(client, targets, fields=()):
+    """Returns how many seconds it takes until all of these responses have begun."""
+    began = time.monotonic()
+    streams = [client.streams[client.begin(head(BUSY, target, fields=fields))] for target in targets]
+    client.until(lambda: all(stream.status for stream in streams))
+    assert {stream.status for stream in streams} == {200}
+    return time.monotonic() - began
+
+
+@both_transports
+def test_a_page_loads_beside_paused_videos(busy_node, stack):
+    client = stack.enter_context(browser(busy_node, window=100_000))
+    wait_started(client, [VIDEO] * 3)
+    assert client.request(head(BUSY, "/bytes/1000")).status == 200
+    assert not overloaded(busy_node)
+    assert_unharmed(busy_node)
+
+
+@both_transports
+def test_small_files_of_a_slow_service_load_together(busy_node, stack):
+    client = stack.enter_context(browser(busy_node))
+    # Two at a time would take 30 s.
+    assert wait_started(client, ["/slow/1000"] * 60) < 20 * SLOW
+    assert not overloaded(busy_node)
+
+
+def test_an_api_client_with_some_medium_responses_is_not_held(busy_node, stack):
+    client = stack.enter_context(browser(busy_node))
+    for size in ([100] * 9 + [40_000]) * 16:
+        assert len(client.request(head(BUSY, f"/bytes/{size}")).body) == size
+    before = counted(busy_node, "requests_held")
+    wait_started(client, ["/slow/300"] * 90)
+    assert counted(busy_node, "requests_held") == before > 0
+
+
+def test_waiting_for_a_slow_service_is_no_shortage(busy_node, stack):
+    client = stack.enter_context(browser(busy_node))
+    # No response ends, so two start each second. A shortage would be reported after 4 s.
+    wait_started(client, ["/events"] * 12)
+    assert counted(busy_node, "seconds", resource="memory") == 0
+
+
+def test_any_request_that_accepts_an_event_stream_passes_the_gate(busy_node, stack):
+    client = stack.enter_context(browser(busy_node))
+    for values in (["application/json, text/event-stream"], ["Text/Event-Stream ; q=0.9,*/*"], ["text/html", "text/event-stream"]):
+        wait_started(client, ["/events"], [("accept", value) for value in values])
+    assert counted(busy_node, "requests_held") == 0
+    wait_started(client, ["/events"], [("accept", ";,text/event-streams")])
+    assert counted(busy_node, "requests_held") == 1
+
+
+@both_transports
+def test_a_neighbours_upload_window_keeps_growing(busy_node):
+    assert window_grows(busy_node, CALM)
+    assert not window_grows(busy_node, BUSY)
+
+
+def test_a_shutdown_starts_the_held_requests(busy_node, stack):
+    client = stack.enter_context(browser(busy_node))
+    streams = [client.begin(head(BUSY, "/slow/2000")) for _ in range(20)]
+    wait_until(lambda: counted(busy_node, "requests_held") == 20, PATIENCE, "the requests are held")
+    busy_node.process.terminate()
+    assert {client.outcome(number).status for number in streams} == {200}
+    stack.close()
+    assert busy_node.process.wait(PATIENCE) == 0
+
+
+def test_the_kernels_pressure_on_tcp_is_a_problem(start, share, tmp_path, stack):
+    node = start()
+    share(node, BUSY)
+    fill(stack, node, 1)
+    assert not overloaded(node)
+    protocols = tmp_path / "protocols"
+    protocols.write_text("protocol size sockets memory press\nTCP 2304 1 15196 yes\n")
+    # The node has its own mount namespace.
+    subprocess.run(["nsenter", "-m", "-t", str(node.pid), "mount", "--bind", tmp_path, f"/proc/{node.pid}/net"], check=True)
+    assert re.search(r"sysctl -w net.ipv4.tcp_mem='\d+ \d+ \d+'", wait_overloaded(node))
+
+
 # Waiting
 
 
-@pytest.mark.parametrize("nodes", [1, 2])
-def test_slow_browsers_wait_for_memory_and_lose_no_file(start, share, nodes, stack):
+@pytest.mark.parametrize("transport, nodes, workers, scripts", [("mux", 1, 2, 0), ("mux", 2, 2, 0), ("mux", 1, 1, 10), ("direct", 1, 1, 0)])
+def test_slow_browsers_wait_for_memory_and_lose_no_file(start, share, nodes, workers, scripts, stack):
     key = ["--cluster.gossip.secret-keys", "the key of the overloaded cluster"]
-    node = holder = start(*key, tls=True, workers=2)
+    node = holder = start(*key, tls=True, workers=workers)
     share(holder, BUSY)
     if nodes == 2:
         node = start(*key, tls=True, workers=2, join=[holder])
         wait_route(node, holder, "busy")
     browsers = [stack.enter_context(browser(node)) for _ in range(3)]
+    for client in browsers * scripts:
+        assert client.request(head(BUSY, "/bytes/2000")).status == 200
     for client in browsers:
         streams = [client.begin(head(BUSY, PHOTO)) for _ in range(50)]
     assert "memory" in wait_overloaded(node)
@@ -218,10 +314,12 @@ def test_a_held_request_gets_503_when_nothing_ahead_of_it_moves(start, share, st
     node = start(timeout=f"{5 * SLOW:g}s")
     share(node, BUSY)
     fill(stack, node)
-    client = stack.enter_context(browser(node, window=1_000))
+    # This client leaves the window of its whole connection closed.
+    client = stack.enter_context(connect(node.proxy, PATIENCE))
     streams = [client.begin(head(BUSY, VIDEO)) for _ in range(20)]
-    assert_refusal(client.outcome(streams[-1]))
-    client.send(*(frame(RESET, stream=number, payload=CANCEL) for number in streams[:-1]))
+    client.until(lambda: client.streams[streams[-1]].status)
+    assert_refusal(client.streams[streams[-1]])
+    client.send(*(frame(RESET, stream=number, payload=CANCEL) for number in streams[:-1]), frame(WINDOW, payload=1_000))
     assert client.request(head(BUSY, "/bytes/10")).status == 200
 
 
@@ -238,12 +336,12 @@ def test_upload_windows_grow_only_with_free_memory(start, share, stack):
 
 def test_held_requests_alone_make_memory_short(start, share, stack):
     node = start()
-    share(node, BUSY, CALM)
+    share(node, BUSY)
     for _ in range(30):
         send_page_requests(stack, node, "/slow/600000")
-    wait_until(lambda: not window_grows(node, CALM), 10 * SLOW, "windows stop growing", every=0.1)
+    wait_until(lambda: not window_grows(node), 10 * SLOW, "windows stop growing", every=0.1)
     stack.close()
-    wait_until(lambda: window_grows(node, CALM), PATIENCE, "windows grow again", every=0.1)
+    wait_until(lambda: window_grows(node), PATIENCE, "windows grow again", every=0.1)
 
 
 @abilities.PROGRAMS["haproxy"].needed
@@ -302,6 +400,24 @@ def test_the_heaviest_endpoint_is_refused_and_cut_and_the_operator_is_told(start
     assert is_served(node, BUSY)
 
 
+def test_cutting_stalled_clients_leaves_their_endpoint_healthy(start, share, stack):
+    node = start()
+    share(node, BUSY)
+
+    def add_until_cut():
+        # A refusal would be a real failure, and those begin at 80%.
+        if buffered(node) <= BUDGET * 0.7:
+            download(stack, node.proxy)
+        return counted(node, "transfers_cut")
+
+    fill(stack, node)
+    wait_until(add_until_cut, PATIENCE, "a cut", every=0.2)
+    node.wait_log("^request$", cause="overloaded")
+    severities = [one["severity"] for one in status(node, "health")]
+    assert not any(severities)
+    assert metric(node, "piko_failures_total", cause="client_timeout") > 0
+
+
 def push(client):
     """Sends what the socket takes at once."""
     client.socket.setblocking(False)
@@ -309,7 +425,7 @@ def push(client):
         client.socket.send(bytes(1 << 20))
 
 
-@pytest.mark.parametrize("transport", ["mux", "direct"])
+@both_transports
 @pytest.mark.parametrize("kind", ["downloads", "uploads", "tcp"])
 def test_stalled_transfers_stay_within_the_budget(start, share, real_agent, demo, kind, stack):
     port = free_port()
@@ -344,6 +460,7 @@ def test_stalled_transfers_stay_within_the_budget(start, share, real_agent, demo
 
 
 @pytest.mark.skipif(HEAVY > 1, reason="sanitizers keep freed memory")
+@both_transports
 @pytest.mark.parametrize("target", [PHOTO, "/slow/600000"])
 def test_a_crowd_of_browsers_stays_within_the_limit(start, share, target, stack):
     """Their requests alone would exceed it."""

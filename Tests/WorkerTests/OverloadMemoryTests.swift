@@ -1,6 +1,7 @@
 // The decisions of a worker that is short of memory. The budget is 1,000 bytes.
 
 import PikoBase
+import PikoReactor
 import Testing
 
 @testable import PikoWorker
@@ -27,11 +28,87 @@ import Testing
     }
 
     @Test func downloadsStopOnlyIfMemoryIsReallyShort() {
-        let rows: [(used: Int, expected: Int, places: Int?)] = [(0, 250, nil), (0, 260, 2), (250, 5_000, 2), (260, 800, 2), (260, 810, 0)]
+        let rows: [(used: Int, reserved: Int, surplus: Int, places: Int?, isShortage: Bool)] = [
+            (0, 250, 0, nil, false),
+            (0, 260, 0, 12, false),
+            (250, 5_000, 0, 2, false),
+            (400, 150, 249, 12, false),
+            (400, 151, 0, 2, false),
+            (400, 0, 250, 2, true),
+            (710, 0, 0, 2, true),
+            (260, 540, 0, 2, false),
+            (260, 550, 0, 0, true),
+        ]
         for row in rows {
-            let expected = MemoryLevel(budget: 1_000, own: row.expected)
-            #expect(MemoryLevel(budget: 1_000, own: row.used).places(expecting: expected) == row.places)
+            let outlook = MemoryOutlook(level: MemoryLevel(budget: 1_000, own: row.used), reserved: row.reserved, surplus: row.surplus)
+            #expect(outlook.places(earned: 10) == row.places, "\(row)")
+            #expect(outlook.isShortage == row.isShortage, "\(row)")
         }
+    }
+
+    @Test func otherWorkersLimitABurstButNeverCloseTheGate() {
+        let rows: [(others: Int, places: Int?)] = [(240, nil), (241, 12), (681, 2), (5_000, 2)]
+        for row in rows {
+            let outlook = MemoryOutlook(level: MemoryLevel(budget: 1_000, workers: 2, others: row.others), reserved: 10)
+            #expect(outlook.places(earned: 10) == row.places)
+        }
+    }
+
+    @Test func aShutdownStartsOnlyWhatFits() {
+        let level = MemoryLevel(budget: 1_000, workers: 2, own: 400)
+        for (reserved, byOthers, hasRoom) in [(300, 0, true), (301, 0, false), (200, 101, false), (50, 5_000, false)] {
+            #expect(MemoryOutlook(level: level, reserved: reserved, reservedByOthers: byOthers).hasRoom == hasRoom)
+        }
+    }
+
+    @Test func responsesEarnPlacesUntilALargeOneComes() {
+        func times(_ count: Int, _ sizes: [Int]) -> [Int] { (0..<count).flatMap { _ in sizes } }
+
+        let rows: [(sizes: [Int], places: Int, isLight: Bool)] = [
+            ([], 0, false),
+            ([100, 40_000], 64, false),
+            (times(99, [100]), 3_168, false),
+            (times(100, [100]), 3_200, true),
+            (times(20, times(9, [100]) + [40_000]), 6_400, true),
+            (times(200, [100, 40_000]), 12_800, false),
+            (times(5_000, [100]) + times(13, [100_000]), 65_535, false),
+            (times(5_000, [100]) + [131_072], 0, false),
+            ([.max, 100], 32, false),
+        ]
+        for (index, row) in rows.enumerated() {
+            var history = ResponseHistory()
+            for size in row.sizes { history.note(bytes: size) }
+            #expect(history.earnedPlaces == row.places && history.isLight == row.isLight, "row \(index)")
+        }
+    }
+
+    @Test func modestEndpointsKeepGrowingLongest() {
+        let rows: [(used: Int, held: Int, growth: MemoryLevel.Growth)] = [
+            (250, 0, .everybody), (251, 0, .modestEndpoints), (700, 0, .modestEndpoints), (701, 0, .nobody), (400, 301, .nobody),
+        ]
+        for row in rows { #expect(MemoryLevel(budget: 1_000, own: row.used).growth(withHeldRequests: row.held) == row.growth) }
+        for (bytes, endpoints, isModest) in [(124, 0, true), (125, 1, false), (24, 5, true), (25, 5, false)] {
+            #expect(MemoryLevel(budget: 1_000).isModest(bytes, among: endpoints) == isModest)
+        }
+    }
+
+    @Test func theLowestLimitOfTheGroupCounts() {
+        let rows: [(high: String, max: String, limit: UInt64?)] = [("max", "max", nil), ("5", "max", 5), ("5", "9", 5), ("9", "5", 5)]
+        for row in rows {
+            let files = ["/proc/self/cgroup": "0::/a\n", "/sys/fs/cgroup/a/memory.high": row.high, "/sys/fs/cgroup/memory.max": row.max]
+            #expect(MemoryLimit.ofGroup { files[$0] } == row.limit)
+        }
+    }
+
+    @Test func onlyPressureOnTCPCounts() {
+        let heading = "protocol  size sockets  memory press maxhdr  slab\n"
+        let rows = [
+            (heading + "TCP       2304      1   15196   yes    192   yes\n", true),
+            (heading + "SCTP 1 1 1 yes 0 yes\nTCP 2304 1 196 no 192 yes\n", false),
+            (heading + "TCP\n", false),
+            ("", false),
+        ]
+        for (text, expected) in rows { #expect(TCPPressure.isUnderPressure(protocols: text) == expected) }
     }
 
     @Test func heldRequestsHaveAShareAndMayUseWhatIsFree() {

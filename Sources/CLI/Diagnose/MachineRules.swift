@@ -11,6 +11,8 @@ struct MachineFacts {
     /// Sysctls by their names, "net.core.somaxconn".
     var sysctls: [String: [UInt64]] = [:]
     var socketPages: UInt64?
+    /// Set while the kernel throttles TCP.
+    var socketWarning: String?
     /// The least limit on the way from the process's cgroup to the root; nil: none.
     var groupMemory: UInt64?
     /// The same for processes and threads.
@@ -121,13 +123,11 @@ enum MachineRules {
     }
 
     static func socketMemory(_ facts: MachineFacts) -> Check {
+        if let warning = facts.socketWarning { return Check("socket memory", .warn, "under pressure", hint: warning) }
         guard let pages = facts.sysctls["net.ipv4.tcp_mem"], pages.count == 3 else { return unread("socket memory") }
         let text = "pressure begins at \(KernelText.bytes(pages[1] * facts.pageBytes)), the maximum is \(KernelText.bytes(pages[2] * facts.pageBytes))"
             + (facts.socketPages.map { "; in use: \(KernelText.bytes($0 * facts.pageBytes))" } ?? "")
-        let isUnderPressure = (facts.socketPages ?? 0) >= pages[1]
-        return Check(
-            "socket memory", isUnderPressure ? .warn : .ok, text,
-            hint: isUnderPressure ? "the kernel is shrinking TCP windows: find the sockets that use the memory (ss -tm), or raise net.ipv4.tcp_mem" : "")
+        return Check("socket memory", .ok, text)
     }
 
     static func gossip(_ facts: MachineFacts) -> Check {

@@ -113,6 +113,7 @@ struct ServerDiagnosis {
         for name in MachineFacts.sysctlNames {
             if let text = KernelFile.text(path(ofSysctl: name)) { facts.sysctls[name] = KernelText.numbers(text) }
         }
+        facts.socketWarning = TCPPressure.warning
         facts.pageBytes = System.pageBytes
         facts.socketPages = KernelFile.text("/proc/net/sockstat").flatMap(KernelText.socketPages)
         facts.groupMemory = MemoryLimit.ofGroup(reading: KernelFile.text)

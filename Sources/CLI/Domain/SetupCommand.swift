@@ -3,6 +3,7 @@
 internal import PikoConfig
 internal import PikoHelpers
 internal import PikoJSON
+internal import PikoReactor
 internal import PikoServerSettings
 
 /// Configures the service, and waits until users can reach it.
@@ -33,6 +34,7 @@ enum SetupCommand {
             if let warning = AgentHostChange.warning(from: former.upstream.host, to: config.upstream.host) {
                 Output.complain("warning: \(warning)\n")
             }
+            if let advice = TCPPressure.advice { _ = Output.print(advice) }
         }
         let missing = DomainReadiness.wait(for: service)
         if missing.isEmpty, !config.proxy.tls.isEnabled {

@@ -11,6 +11,8 @@ struct OverloadWatch {
 
     private var cpu = Episode(endingAfter: quietTime)
     private var memory = Episode(endingAfter: quietTime)
+    private var sockets = Episode(endingAfter: quietTime)
+    private var socketsText = ""
     private let memoryLimit = MemoryLimit.ofProcess
 
     /// Returns the start and the text of the problem, if there is one. `total`: a counter's sum over all processes.
@@ -25,17 +27,23 @@ struct OverloadWatch {
             slow transfers fill the node's buffers, so requests wait, are refused or are aborted; \
             give it more than its \(memoryLimit >> 20) MiB of memory, or add a node
             """
-        switch (cpu.since(at: now), memory.since(at: now)) {
-        case (nil, nil): return nil
-        case (let since?, nil): return (since, cpuText)
-        case (nil, let since?): return (since, memoryText)
-        case (let first?, let second?): return (min(first, second), "\(cpuText). Also, \(memoryText)")
+        let shortages = [(cpu, cpuText), (memory, memoryText), (sockets, socketsText)].compactMap { episode, text in
+            episode.since(at: now).map { (since: $0, text: text) }
         }
+        guard let since = shortages.map(\.since).min() else { return nil }
+        return (since, shortages.map(\.text).joined(separator: ". Also, "))
+    }
+
+    /// Asks the kernel whether it throttles TCP. That matters only while some of the node's transfers wait.
+    mutating func checkSockets(of workers: [WorkerProcess], at now: Instant) {
+        guard workers.contains(where: { $0.counters[.bufferedBytes] > 0 }), let warning = TCPPressure.warning else { return }
+        sockets.note(at: now)
+        socketsText = warning
     }
 
     func render(_ workers: [WorkerProcess], into metrics: inout MetricsWriter) {
         metrics.family("piko_buffered_bytes", .gauge, "Memory of the transfers that wait for a slow client or service.")
-        metrics.value(UInt64(workers.reduce(0) { $0 + $1.counters[.heldBytes] }))
+        metrics.value(UInt64(workers.reduce(0) { $0 + $1.counters[.bufferedBytes] }))
         metrics.family("piko_buffer_budget_bytes", .gauge, "The limit of piko_buffered_bytes: half of the node's memory.")
         metrics.value(UInt64(MemoryLimit.bufferBudget(of: memoryLimit)))
     }

@@ -165,6 +165,7 @@ final class ProblemWatch {
 
     private func overloadProblems() -> [Problem] {
         let all = [Counters(slab: memory.region.slab(0))] + registry.processes.workers.map(\.counters)
+        overload.checkSockets(of: registry.processes.workers, at: now)
         let found = overload.check(at: now) { counter in all.reduce(0) { $0 &+ $1.value(overload: counter) } }
         guard let found else { return [] }
         return [Problem(.overloaded, .warning, since: unixSeconds(found.since), found.text)]

@@ -102,7 +102,7 @@ public final class HTTPContext {
     public var settings: HTTPSettings
     /// Whether each response is the last of its connection: clients should go elsewhere.
     public var endsConnections = false
-    /// Whether HTTP/2 windows must not grow.
+    /// Whether HTTP/2 connections free their spare buffers, and ask before a window grows.
     public var isShortOfMemory = false
     /// For what requests are known by.
     public var traceNumbers: TraceNumbers

@@ -11,7 +11,7 @@
 // A response may be over before its request. RFC 9113 section 8.1 allows a reset then, but curl 7.88 and Java 17 lose the response to
 // it. So the channel lets its user go and discards the rest of the request.
 
-internal import PikoBase
+public import PikoBase
 internal import PikoMemory
 public import PikoReactor
 public import PikoWire
@@ -102,6 +102,13 @@ public final class HTTP2Channel: Channel {
 
     /// Changes while the stream sends, or waits for its turn on a connection that does.
     public var progress: UInt64 { outgoing.sentBytes &+ (session.isCongested ? connection.carrier.sendingMark ?? 0 : 0) }
+
+    /// When the stream last moved, if it waits for a window of its own. Other streams of the connection can then still send.
+    public var windowClosedSince: Instant? {
+        state == .open && outgoing.waitingBytes > 0 && session.lacksOnlyStreamWindow(slot) ? lastProgress : nil
+    }
+
+    private var mayGrowWindow: Bool { !connection.isShortOfMemory || connection.sparesWindow(of: self) }
 
     public override func write(_ bytes: Span<UInt8>) {
         // As with a socket, writing to a client that has left resets the stream.
@@ -283,7 +290,7 @@ public final class HTTP2Channel: Channel {
             if scratch.isEmpty { return }
             var bytes: MutableSpan<UInt8> = scratch.mutableSpan
             delegate.channel(self, received: &bytes)
-            if state == .open { session.consumed(slot, count: content, keepsUp: !isPaused && !connection.isShortOfMemory) }
+            if state == .open { session.consumed(slot, count: content, keepsUp: content > 0 && !isPaused && mayGrowWindow) }
         }
     }
 

@@ -85,6 +85,9 @@ open class HTTP2Connection: ChannelDelegate {
     /// A stream has ended, or the socket takes bytes again.
     open func gainedRoom() {}
 
+    /// Whether the stream's receive window may grow although memory is short.
+    open func sparesWindow(of channel: HTTP2Channel) -> Bool { false }
+
     /// The last stream has ended.
     open func becameIdle() {}
 

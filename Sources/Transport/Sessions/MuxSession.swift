@@ -181,6 +181,9 @@ public final class MuxSession: ChannelDelegate {
         return channel
     }
 
+    /// Lets the streams' receive windows grow, or keeps them at their present size.
+    public func setWindowsGrow(_ mayGrow: Bool) { yamux.mayGrowWindows = mayGrow }
+
     /// Tells the server whether the agent's service is healthy.
     public func tellHealth(_ isGood: Bool) {
         guard !isOver else { return }

@@ -101,6 +101,9 @@ public final class HTTP2Session {
     /// Slots that are taken.
     public var streamCount: Int { streams.count - freeSlots.count }
 
+    /// Whether the stream's send window is closed while the connection's is open.
+    public func lacksOnlyStreamWindow(_ slot: Int) -> Bool { streams[slot].sendWindow <= 0 && sendWindow > 0 }
+
     /// Whether the peer has not ended its side of the stream yet.
     public func isReceiving(_ slot: Int) -> Bool { streams[slot].isReceiving }
 

@@ -117,6 +117,7 @@ public struct YamuxSession: ~Copyable {
     private var roundTrip: Duration?
     /// What the windows of this session have taken of `limits.growth`.
     private var claimed = 0
+    package var mayGrowWindows = true
 
     /// Why the session is over, if an error ended it. From then on nothing goes into `output`.
     public private(set) var failure: YamuxError?
@@ -186,7 +187,7 @@ public struct YamuxSession: ~Copyable {
     /// Whether the stream's receive window holds a part of `limits.growth` that other streams may soon need.
     public mutating func holdsScarceWindow(_ id: YamuxStreamID) -> Bool {
         guard let slot = streams.slot(of: id), streams[slot].grown > 0, let budget = limits.growth else { return false }
-        return budget.isLow
+        return budget.isLow || !mayGrowWindows
     }
 
     /// Writes what waits in `output`, then the header of a data frame; the shell sends exactly `length` bytes after it.
@@ -637,7 +638,7 @@ public struct YamuxSession: ~Copyable {
         streams[slot].measured = 0
         streams[slot].measuredSince = clock
         guard isFast, Int(window) * 2 <= YamuxLimits.grownWindowBytesMax else { return 0 }
-        guard budget.take(Int(window)) else { return 0 }
+        guard mayGrowWindows, budget.take(Int(window)) else { return 0 }
         claimed += Int(window)
         streams.grow(slot, by: window)
         return window

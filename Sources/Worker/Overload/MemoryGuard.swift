@@ -30,7 +30,10 @@ final class MemoryGuard: AfterTurn {
     private var census = MemoryCensus()
     private var progress: [ObjectIdentifier: (mark: UInt64, since: Instant)] = [:]
     private(set) var siblings: [Counters] = []
-    private(set) var heldByEndpoint: [String: Int] = [:]
+    private(set) var bufferedByEndpoint: [String: Int] = [:]
+    private(set) var growth = MemoryLevel.Growth.everybody
+    /// The tunnels of heavy endpoints, while only their windows must not grow.
+    private var limitedTunnels: [Tunnel] = []
     private var isRefusing = false
     private var peak = 0
     private var notBefore = Instant(nanoseconds: 0)
@@ -52,8 +55,15 @@ final class MemoryGuard: AfterTurn {
     /// The client may send much. While memory is short, its socket must not grow for an endpoint that holds a large part.
     func expectUpload(from channel: Channel, to endpoint: Endpoint?) {
         guard port.context.isShortOfMemory, let socket = channel.backlog.socket else { return }
-        let bytes = heldByEndpoint[endpoint?.name ?? "", default: 0]
-        if bytes >= level.own / max(1, heldByEndpoint.count) / 2 { ReceiveBuffer.stopGrowth(socket) }
+        let bytes = bufferedByEndpoint[endpoint?.name ?? "", default: 0]
+        if bytes >= level.own / max(1, bufferedByEndpoint.count) / 2 { ReceiveBuffer.stopGrowth(socket) }
+    }
+
+    /// Whether the client has stopped reading while the node is short of memory. Any worker on its way may cut it for that.
+    func hasStalled(_ client: ProxyConnection) -> Bool {
+        guard level.nodeHasReached(.wait), !client.hasBodyToSend else { return false }
+        guard let since = progress[ObjectIdentifier(client)]?.since else { return false }
+        return since >= client.summary.started && loop.now - since >= Self.stallTime
     }
 
     /// Call it every few seconds.
@@ -73,9 +83,9 @@ final class MemoryGuard: AfterTurn {
         peak = max(peak, level.own)
         if level.hasReached(.cutStalled) { cutClosedConnections() }
         relieve(holders)
-        port.telemetry.counters[.heldBytes] = level.own
+        port.telemetry.counters[.bufferedBytes] = level.own
         isRefusing = level.hasReached(.refuseHolders)
-        limitWindows(level.isShort(withHeldRequests: port.overload.downloads.heldBytes))
+        limitWindows(to: level.growth(withHeldRequests: port.overload.streams.heldRequestBytes))
 
         // With many connections, a census takes milliseconds. A pause of the whole process must not count as its cost.
         let isWatching = level.own > level.share(at: .wait)
@@ -90,21 +100,22 @@ final class MemoryGuard: AfterTurn {
         var holders: [(holder: any MemoryHolder, backlog: TransferBacklog)] = []
         var bytes = 0
         var queued = 0
-        heldByEndpoint = [:]
+        bufferedByEndpoint = [:]
         @discardableResult
         func add(_ holder: some MemoryHolder) -> Int {
             guard let backlog = holder.backlog else { return 0 }
-            if let endpoint = holder.payer?.endpoint { heldByEndpoint[endpoint.name, default: 0] += backlog.bytes }
+            if let endpoint = holder.payer?.endpoint { bufferedByEndpoint[endpoint.name, default: 0] += backlog.bytes }
             bytes += backlog.bytes
             queued += backlog.queued
             if backlog.bytes >= Self.transferBytesMin { holders.append((holder, backlog)) }
             return backlog.bytes
         }
 
-        let downloads = port.overload.downloads
+        let streams = port.overload.streams
+        streams.beginCensus()
         for connection in port.connections.all {
             guard let client = connection as HTTPConnection as? ProxyConnection else { continue }
-            downloads.measured(client, bytes: add(client))
+            streams.measured(client, bytes: add(client))
         }
         for stream in port.connections.streams.values { add(stream) }
         for client in port.connections.http2.values { add(client) }
@@ -112,7 +123,7 @@ final class MemoryGuard: AfterTurn {
         level.own = bytes + loop.lingeringBytes.inKernel + max(0, Int(clamping: loop.counters.outputBytes) - queued)
         siblings = port.telemetry.heartbeats.siblings
         level.workers = siblings.count + 1
-        level.others = siblings.reduce(0) { $0 + $1[.heldBytes] }
+        level.others = siblings.reduce(0) { $0 + $1[.bufferedBytes] }
         return holders
     }
 
@@ -160,9 +171,17 @@ final class MemoryGuard: AfterTurn {
         port.overload.noteShortage(of: .memory, isHarm: true)
     }
 
-    private func limitWindows(_ isShort: Bool) {
-        guard port.context.isShortOfMemory != isShort else { return }
-        port.context.isShortOfMemory = isShort
-        YamuxLimits.growthOfWorker.giveBack(isShort ? -YamuxLimits.growthBytes : YamuxLimits.growthBytes)
+    private func limitWindows(to wanted: MemoryLevel.Growth) {
+        if growth == .nobody { YamuxLimits.growthOfWorker.giveBack(YamuxLimits.growthBytes) }
+        if wanted == .nobody { YamuxLimits.growthOfWorker.giveBack(-YamuxLimits.growthBytes) }
+        growth = wanted
+        port.context.isShortOfMemory = growth != .everybody
+
+        for tunnel in exchange(&limitedTunnels, with: []) { tunnel.session?.setWindowsGrow(true) }
+        guard growth == .modestEndpoints else { return }
+        for (name, bytes) in bufferedByEndpoint where !level.isModest(bytes, among: bufferedByEndpoint.count) {
+            limitedTunnels += port.routes.known(name)?.tunnels ?? []
+        }
+        for tunnel in limitedTunnels { tunnel.session?.setWindowsGrow(false) }
     }
 }

@@ -6,9 +6,9 @@
 struct MemoryLevel {
     /// What a worker does as the budget fills. The raw value is the percentage at which it starts.
     enum Step: Int {
-        /// Windows stop growing, and an HTTP/2 connection runs only a few downloads at once.
+        /// At heavy endpoints, windows stop growing, and an HTTP/2 connection runs only a few downloads at once.
         case wait = 25
-        /// The stalled transfers of the heaviest endpoints are cut.
+        /// The stalled transfers of the heaviest endpoints are cut. No window grows.
         case cutStalled = 70
         /// Those endpoints refuse visitors who already hold memory.
         case refuseHolders = 80
@@ -19,6 +19,8 @@ struct MemoryLevel {
         /// Cutting has not helped, so every endpoint refuses.
         case refuseAll = 110
     }
+
+    enum Growth { case everybody, modestEndpoints, nobody }
 
     var budget: Int
     var workers = 1
@@ -33,16 +35,24 @@ struct MemoryLevel {
 
     func hasReached(_ step: Step) -> Bool { excess(over: step) > 0 }
 
-    /// How many downloads of one endpoint an HTTP/2 connection may run. Nil sets no limit. `expected`: the level with all reservations.
-    func places(expecting expected: MemoryLevel) -> Int? {
-        guard expected.hasReached(.wait) else { return nil }
-        // Reservations alone stop nobody, because a slow service may send only small responses.
-        if hasReached(.wait), expected.hasReached(.refuseHolders) { return 0 }
-        // One paused video must not take a browser's only place.
-        return 2
+    /// Whether all workers together have reached the step. This one may still be within its share.
+    func nodeHasReached(_ step: Step) -> Bool { own + others > bytes(at: step) }
+
+    /// The level with more bytes in use.
+    func adding(_ bytes: Int, others bytesOfOthers: Int = 0) -> MemoryLevel {
+        MemoryLevel(budget: budget, workers: workers, own: own + bytes, others: others + bytesOfOthers)
     }
 
-    /// Whether windows stop growing, and idle streams and spare buffers are freed. Each refused request leaves an idle stream.
+    /// Whether one of so many endpoints has so little that its visitors need not wait for others.
+    func isModest(_ bytes: Int, among endpoints: Int) -> Bool { bytes < share(at: .wait) / max(1, endpoints) / 2 }
+
+    /// Whose receive windows may grow.
+    func growth(withHeldRequests bytes: Int) -> Growth {
+        if adding(bytes).hasReached(.cutStalled) { return .nobody }
+        return isShort(withHeldRequests: bytes) ? .modestEndpoints : .everybody
+    }
+
+    /// Whether idle streams and spare buffers are freed. Each refused request leaves an idle stream.
     func isShort(withHeldRequests bytes: Int) -> Bool { bytes + excess(over: .wait) > 0 }
 
     /// Whether another request may wait for a place. Those that wait must leave room for the downloads ahead of them.

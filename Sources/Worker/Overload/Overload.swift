@@ -13,7 +13,7 @@ final class Overload {
     let requests: RequestQueue
     let connections: ConnectionQueue
     let memory: MemoryGuard
-    let downloads: Downloads
+    let streams: StreamAdmission
     private unowned let port: ProxyPort
     private var spells: [Resource: Spell] = [:]
 
@@ -22,7 +22,14 @@ final class Overload {
         requests = RequestQueue(port)
         connections = ConnectionQueue(port, requests: requests)
         memory = MemoryGuard(port)
-        downloads = Downloads(port, memory: memory)
+        streams = StreamAdmission(port, memory: memory)
+    }
+
+    /// The node shuts down. Whatever waits must reach its agent before the agent leaves.
+    func startAll() {
+        connections.admitAll()
+        requests.startAll()
+        streams.startAll()
     }
 
     /// The request is over, so it waits for nothing and has nothing reserved.
@@ -31,8 +38,11 @@ final class Overload {
         ticket?.redeem()
         client.load.idleSince = client.context.loop.now
         guard let connection = client.http2?.client else { return }
-        if client.summary.firstByte != nil, !client.isDead { connection.gate.noteResponse(bytes: client.summary.responseBodyBytes) }
-        downloads.endReservation(of: client)
+        let isNoted = exchange(&client.load.isLarge, with: false)
+        if !isNoted, client.summary.firstByte != nil, !client.isDead {
+            connection.gate.history.note(bytes: Int(clamping: client.summary.responseBodyBytes))
+        }
+        streams.endReservation(of: client)
     }
 
     /// A visitor has waited for long. `isHarm`: a request has failed.

@@ -2,7 +2,7 @@
 // agent, where they hold only their heads.
 //
 // A browser sends all its requests before any response arrives. So a request takes a place when it starts. It keeps the place while it
-// holds bytes; event streams and long polls give it up after a second.
+// holds bytes; event streams, long polls and paused videos give it up after a second.
 
 import PikoBase
 import PikoReactor
@@ -10,31 +10,21 @@ import PikoTransport
 
 /// The held requests of one HTTP/2 connection.
 final class StreamGate {
-    /// How long a request keeps its place without holding bytes.
+    /// How long a request keeps its place without holding bytes, or with a closed window.
     private static let placeTime = Duration.seconds(1)
-    private static let smallBytes: UInt64 = 32_768
-    /// More than the scripts and styles that a page loads before its photos.
-    private static let smallResponsesMin = 100
     /// What a request's objects take. Its head is kept twice besides.
     private static let requestBytes = 4_096
 
     /// The endpoint of the latest request. It is charged for the connection's own buffers.
     var lastEndpoint: Endpoint?
-    private var smallResponses = 0
+    var history = ResponseHistory()
     private var held: [(ticket: Ticket, endpoint: String, bytes: Int)] = []
     /// The memory of the held requests.
-    private(set) var heldBytes = 0
+    private(set) var heldRequestBytes = 0
     /// When something ahead of the held requests last moved.
     private var progress = (mark: UInt64(0), since: Instant.never)
     /// Since when requests are held without a break.
     private(set) var heldSince: Instant?
-
-    /// Whether the connection has carried only small responses for a while, as an API client's does. It then needs no gate.
-    var isLight: Bool { smallResponses >= Self.smallResponsesMin }
-
-    func noteResponse(bytes: UInt64) {
-        smallResponses = bytes > Self.smallBytes ? 0 : min(smallResponses + 1, Self.smallResponsesMin)
-    }
 
     func hold(_ client: ProxyConnection, for endpoint: String, at now: Instant) {
         if heldSince == nil {
@@ -43,7 +33,7 @@ final class StreamGate {
         }
         let bytes = Self.requestBytes + 2 * client.keptBytes
         held.append((Ticket(client), endpoint, bytes))
-        heldBytes += bytes
+        heldRequestBytes += bytes
     }
 
     /// Starts the requests for which there is a place. `places`: nil if memory is no longer short.
@@ -66,7 +56,7 @@ final class StreamGate {
                 held.append(request)
             }
         }
-        heldBytes = held.reduce(0) { $0 + $1.bytes }
+        heldRequestBytes = held.reduce(0) { $0 + $1.bytes }
         if held.isEmpty { heldSince = nil }
     }
 
@@ -76,6 +66,8 @@ final class StreamGate {
         var mark: UInt64 = 0
         for stream in connection.streams {
             guard let client = stream.delegate as? ProxyConnection, client.load.ticket == nil else { continue }
+            // The client may never read this stream again, and wait for the next one.
+            if let since = stream.windowClosedSince, now - since >= placeTime { continue }
             let isReserved = client.load.reservation.map { now - $0.since < placeTime } ?? false
             guard isReserved || stream.backlog.buffered > 0 else { continue }
             taken[client.request.target.endpoint?.name ?? "", default: 0] += 1

@@ -42,6 +42,8 @@ struct ConnectionLoad {
     var idleSince: Instant?
     /// Set while the request has memory reserved for its response.
     var reservation: (endpoint: Endpoint, since: Instant)?
+    /// Whether the connection's `ResponseHistory` knows that this response is large.
+    var isLarge = false
     /// When a request last left a queue. The service is not to blame for the time before.
     var resumedAt = Instant(nanoseconds: 0)
 }

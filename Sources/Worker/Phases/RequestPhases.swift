@@ -246,7 +246,7 @@ struct RequestPhases {
                 port.overload.memory.expectUpload(from: client.channel, to: target.endpoint)
             }
             try port.overload.memory.admit(address, to: target.endpoint)
-            guard client.http2 != nil, try port.overload.downloads.delays(client, to: target.endpoint) else { break }
+            guard client.http2 != nil, try port.overload.streams.delays(client, to: target.endpoint) else { break }
             cursor = .end
             return .awaitAnswer
         case .end:

@@ -41,9 +41,10 @@ struct ExchangeReport: ~Copyable {
         // A request without a response is not in this node's total, so it must not be subtracted from it.
         if isNode, isDeclined || summary.status != 0 { telemetry.nodeRequest(status: isDeclined ? 0 : summary.status) }
         if isDeclined { return telemetry.requestMoved() }
-        telemetry.requestFinished(client.head.method, summary, client.request.countedEndpoint, client.trace, counted: counted)
+        let judged = Self.forHealth(summary, of: client)
+        telemetry.requestFinished(client.head.method, judged, client.request.countedEndpoint, client.trace, counted: counted)
         // After the request is counted: that marks its endpoint as known, even if the route has just been forgotten.
-        if !isNode, let cause = summary.failure, !Self.isSentToAdminHost(client) {
+        if !isNode, let cause = judged.failure, !Self.isSentToAdminHost(client) {
             telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) }
         }
         counted = .all
@@ -72,6 +73,15 @@ struct ExchangeReport: ~Copyable {
             summary.cause = Blame(client.router.route, client.port).cutResponse
         }
         if summary.cause?.isOfServer == true { summary.outcome = .gateway }
+        return summary
+    }
+
+    /// A client that stopped reading and was cut for memory says nothing about its endpoint's health.
+    @inline(__always)
+    private static func forHealth(_ summary: ExchangeSummary, of client: ProxyConnection) -> ExchangeSummary {
+        guard summary.wasCut, summary.failure?.isOfEndpoint == true, client.port.overload.memory.hasStalled(client) else { return summary }
+        var summary = summary
+        summary.cause = .clientTimeout
         return summary
     }
 

@@ -50,7 +50,12 @@ final class HTTP2Client: HTTP2Connection {
         if port.context.endsConnections || port.config.http2.isDisabled { goAway() }
     }
 
-    override func gainedRoom() { if gate.heldSince != nil { port.overload.downloads.review(self) } }
+    override func gainedRoom() { if gate.heldSince != nil { port.overload.streams.review(self) } }
+
+    override func sparesWindow(of channel: HTTP2Channel) -> Bool {
+        guard let client = channel.delegate as? ProxyConnection else { return false }
+        return port.overload.streams.sparesUpload(of: client)
+    }
 
     override func faulted(_ fault: HTTP2Fault) {
         port.telemetry.count(fault.limit.map { .limit($0) } ?? .protocolErrors)

@@ -161,12 +161,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     var isLongLived: Bool {
         if head.upgradePresent || head.isGRPC { return true }
-        return withHeadBytes { bytes in
-            for field in head.fields where equalsIgnoringCase(bytes, field.name, "accept") {
-                return equalsIgnoringCase(bytes, field.value, "text/event-stream")
-            }
-            return false
-        }
+        return withHeadBytes { EventStream.isAccepted(by: head, $0) }
     }
 
     func send(toAgent upstream: HTTPUpstream, mayDecline: Bool) {

@@ -66,7 +66,7 @@ final class Endpoint {
     fileprivate var hasCurrentAnswer = false
     /// Whether the table has it; one that was forgotten is of no use to whoever still holds it.
     fileprivate(set) var isKnown = true
-    /// Its requests that have memory reserved (`Downloads`).
+    /// Its requests that have memory reserved (`StreamAdmission`).
     var reservations = 0
 
     fileprivate init(_ name: String) {

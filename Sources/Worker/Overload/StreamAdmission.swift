@@ -8,7 +8,7 @@ import PikoTransport
 import PikoWire
 
 /// The reservations and gates of one worker.
-final class Downloads: AfterTurn {
+final class StreamAdmission: AfterTurn {
     /// An agent may send a stream's first window without asking.
     private static let reservationBytes = YamuxLimits.initialWindowBytes
     /// A service that is slow to answer must not make room for another wave of requests each second.
@@ -24,8 +24,11 @@ final class Downloads: AfterTurn {
     private var holding: [ObjectIdentifier: HTTP2Client] = [:]
     private var changed: Set<ObjectIdentifier> = []
     private var reservingEndpoints = 0
+    /// From the last census: how many streams of each connection buffer bytes, and `MemoryOutlook.surplus`.
+    private var bufferingStreams: [ObjectIdentifier: Int] = [:]
+    private var surplus = 0
     /// The sum of all gates. It counts as reserved.
-    private(set) var heldBytes = 0 { didSet { counters[.reservedBytes] += heldBytes - oldValue } }
+    private(set) var heldRequestBytes = 0 { didSet { counters[.reservedBytes] += heldRequestBytes - oldValue } }
     private lazy var timer = CallbackTimer(loop) { [unowned self] in reviewAll() }
 
     init(_ port: ProxyPort, memory: MemoryGuard) {
@@ -35,28 +38,28 @@ final class Downloads: AfterTurn {
         counters = port.telemetry.counters
     }
 
-    /// The places of each connection and endpoint. Nil while there is enough memory.
-    private var places: Int? {
-        var expected = memory.level
-        expected.own += counters[.reservedBytes]
-        guard expected.own > expected.share(at: .wait) else { return nil }
-        expected.others = bytesOfSiblings
-        return memory.level.places(expecting: expected)
+    private var outlook: MemoryOutlook {
+        var outlook = MemoryOutlook(level: memory.level, reserved: counters[.reservedBytes], surplus: surplus)
+        outlook.level.others = memory.siblings.reduce(0) { $0 + $1[.bufferedBytes] }
+        outlook.reservedByOthers = memory.siblings.reduce(0) { $0 + $1[.reservedBytes] }
+        return outlook
     }
-
-    private var bytesOfSiblings: Int { memory.siblings.reduce(0) { $0 + $1[.heldBytes] + $1[.reservedBytes] } }
 
     private var mayHoldMore: Bool {
-        var level = memory.level
-        level.others = bytesOfSiblings
-        return level.hasRoom(besideHeldRequests: heldBytes)
+        let outlook = outlook
+        return outlook.level.adding(0, others: outlook.reservedByOthers).hasRoom(besideHeldRequests: heldRequestBytes)
     }
 
-    /// Whether the endpoint has so little that its visitors need not wait for others.
-    private func isModest(_ endpoint: Endpoint) -> Bool {
-        let bytes = endpoint.reservations * Self.reservationBytes + memory.heldByEndpoint[endpoint.name, default: 0]
-        let endpoints = max(reservingEndpoints, memory.heldByEndpoint.count, 1)
-        return bytes < memory.level.share(at: .wait) / endpoints / 2
+    /// `ignored`: reservations that don't count.
+    private func isModest(_ endpoint: Endpoint, ignoring ignored: Int = 0) -> Bool {
+        let bytes = (endpoint.reservations - ignored) * Self.reservationBytes + memory.bufferedByEndpoint[endpoint.name, default: 0]
+        return memory.level.isModest(bytes, among: max(reservingEndpoints, memory.bufferedByEndpoint.count))
+    }
+
+    /// Whether the window of the client's upload may grow although memory is short.
+    func sparesUpload(of client: ProxyConnection) -> Bool {
+        guard memory.growth != .nobody, let endpoint = client.request.target.endpoint else { return false }
+        return isModest(endpoint, ignoring: client.load.reservation == nil ? 0 : 1)
     }
 
     /// Returns true if the request must wait. Its ticket resumes it. Throws if too many wait already.
@@ -64,17 +67,18 @@ final class Downloads: AfterTurn {
         // A trusted proxy carries many visitors.
         guard let endpoint, let connection = client.http2?.client, client.forwarding != .extend else { return false }
         connection.gate.lastEndpoint = endpoint
-        if connection.gate.isLight { return false }
-        guard places != nil, !isModest(endpoint) else {
+        if connection.gate.history.isLight { return false }
+        // The first check is the cheaper one: it reads no other worker's counters.
+        guard !isModest(endpoint), outlook.places(earned: 0) != nil else {
             reserve(for: client, at: endpoint)
             return false
         }
         if client.isLongLived { return false }
         // A connection's first request may find a place at once.
         guard connection.gate.heldSince == nil || mayHoldMore else { throw port.overload.refusal(for: .memory) }
-        let before = connection.gate.heldBytes
+        let before = connection.gate.heldRequestBytes
         connection.gate.hold(client, for: endpoint.name, at: loop.now)
-        heldBytes += connection.gate.heldBytes - before
+        heldRequestBytes += connection.gate.heldRequestBytes - before
         counters.count(overload: .requestsHeld)
         holding[ObjectIdentifier(connection)] = connection
         review(connection)
@@ -88,9 +92,26 @@ final class Downloads: AfterTurn {
         loop.afterTurn(self)
     }
 
+    /// The agents are about to leave, so held requests start now, as far as the budget can take their responses.
+    func startAll() {
+        for connection in holding.values { release(connection) { outlook.hasRoom ? nil : 0 } }
+    }
+
+    func beginCensus() {
+        surplus = 0
+        bufferingStreams.removeAll(keepingCapacity: true)
+    }
+
     /// A census has found that the request holds this many bytes.
     func measured(_ client: ProxyConnection, bytes: Int) {
-        if bytes >= Self.reservationBytes / 2 { client.http2?.client.gate.noteResponse(bytes: UInt64(bytes)) }
+        guard let connection = client.http2?.client else { return }
+        // Only once, so that a paused video does not slow down its page for good.
+        if bytes >= ResponseHistory.largeBytes, !exchange(&client.load.isLarge, with: true) { connection.gate.history.note(bytes: bytes) }
+        if bytes > 0, client.forwarding != .extend {
+            let count = bufferingStreams[ObjectIdentifier(connection), default: 0] + 1
+            bufferingStreams[ObjectIdentifier(connection)] = count
+            if count > MemoryOutlook.basePlaces { surplus += bytes }
+        }
         guard let start = client.load.reservation?.since else { return }
         if bytes >= Self.reservationBytes || loop.now - start >= Self.reservationTime { endReservation(of: client) }
     }
@@ -121,18 +142,20 @@ final class Downloads: AfterTurn {
     override func run() {
         for id in exchange(&changed, with: []) {
             guard let connection = holding[id] else { continue }
-            let before = connection.gate.heldBytes
-            connection.gate.release(connection, places: { self.places }) { ticket in
-                if let client = ticket.client, let endpoint = client.request.target.endpoint { reserve(for: client, at: endpoint) }
-                ticket.resume()
-            }
-            heldBytes += connection.gate.heldBytes - before
-            guard let since = connection.gate.heldSince else {
-                holding[id] = nil
-                continue
-            }
-            if loop.now - since >= Self.longWait { port.overload.noteShortage(of: .memory) }
+            release(connection) { outlook.places(earned: connection.gate.history.earnedPlaces) }
+            guard let since = connection.gate.heldSince else { continue }
+            if loop.now - since >= Self.longWait, outlook.isShortage { port.overload.noteShortage(of: .memory) }
         }
         if !holding.isEmpty, !timer.isScheduled { timer.schedule(after: Self.interval) }
+    }
+
+    private func release(_ connection: HTTP2Client, places: () -> Int?) {
+        let before = connection.gate.heldRequestBytes
+        connection.gate.release(connection, places: places) { ticket in
+            if let client = ticket.client, let endpoint = client.request.target.endpoint { reserve(for: client, at: endpoint) }
+            ticket.resume()
+        }
+        heldRequestBytes += connection.gate.heldRequestBytes - before
+        if connection.gate.heldSince == nil { holding[ObjectIdentifier(connection)] = nil }
     }
 }

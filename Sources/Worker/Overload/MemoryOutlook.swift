@@ -1,0 +1,40 @@
+// Decides how many requests an HTTP/2 connection may run, from the memory that is in use and reserved. Pure.
+
+/// A worker's memory now, and when the responses to its running requests have arrived.
+struct MemoryOutlook {
+    /// One long download must not take a browser's only place.
+    static let basePlaces = 2
+
+    var level: MemoryLevel
+    var reserved = 0
+    var reservedByOthers = 0
+    /// What this worker's streams buffer beyond the base places of their connections.
+    var surplus = 0
+
+    /// How many requests to one endpoint a connection may run. Nil sets no limit.
+    func places(earned: Int) -> Int? {
+        // A burst gets no guaranteed share, which would come on top of what other workers have borrowed.
+        guard expected.nodeHasReached(.wait) else { return nil }
+        if isClosed { return 0 }
+        // A page's scripts earn places that its photos then take. So those places must leave room for everybody's base places.
+        if hasFullSurplus || pessimistic.nodeHasReached(.cutStalled) { return Self.basePlaces }
+        return Self.basePlaces + earned
+    }
+
+    /// Whether requests wait because of buffered bytes. Otherwise they wait only for their own connection, or for a slow service.
+    var isShortage: Bool {
+        guard level.hasReached(.wait) else { return false }
+        return isClosed || hasFullSurplus || level.hasReached(.cutStalled)
+    }
+
+    /// Whether another request can start without getting a moving transfer cut.
+    var hasRoom: Bool { !pessimistic.nodeHasReached(.cut) }
+
+    /// Reservations alone stop nobody, because a slow service may send only small responses.
+    private var isClosed: Bool { level.hasReached(.wait) && expected.hasReached(.refuseHolders) }
+    private var hasFullSurplus: Bool { surplus >= level.share(at: .wait) }
+
+    private var expected: MemoryLevel { level.adding(reserved, others: reservedByOthers) }
+    /// With its sockets and spare buffer space, a download can take twice its reservation.
+    private var pessimistic: MemoryLevel { expected.adding(reserved, others: reservedByOthers) }
+}

@@ -1,0 +1,32 @@
+// What an HTTP/2 connection's latest responses say about its next ones. Pure.
+
+import PikoWire
+
+/// The responses of one connection since its last large one.
+struct ResponseHistory {
+    /// A response of half a window is a download.
+    static let largeBytes = YamuxLimits.initialWindowBytes / 2
+    private static let smallBytes = 32_768
+    /// More than the scripts and styles that a page loads before its photos.
+    private static let lightScore = 100
+    /// A page's other files can all start when its first two have finished.
+    private static let placesPerResponse = 32
+
+    private var score = 0
+    /// Places at the `StreamGate`, beyond those that every connection has.
+    private(set) var earnedPlaces = 0
+
+    /// Whether most responses have been small for a while, as an API client's are. The connection then needs no gate.
+    var isLight: Bool { score >= Self.lightScore }
+
+    /// Takes the size of a finished response, or of a running one that is already large.
+    mutating func note(bytes: Int) {
+        guard bytes < Self.largeBytes else {
+            self = ResponseHistory()
+            return
+        }
+        earnedPlaces = min(earnedPlaces + Self.placesPerResponse, Int(UInt16.max))
+        // The score has a reserve, so that an occasional medium response changes nothing.
+        score = bytes <= Self.smallBytes ? min(score + 1, Self.lightScore * 5 / 4) : max(score - 2, 0)
+    }
+}
