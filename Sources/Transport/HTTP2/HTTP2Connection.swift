@@ -39,6 +39,8 @@ open class HTTP2Connection: ChannelDelegate {
     private final var isResting: Bool = false
     private final var lastBusy: Instant
     private final var lastReceived: Instant
+    /// Nil while we leave the peer's frames in the socket. The peer is not late for that time.
+    private final var readingSince: Instant? = Instant(nanoseconds: 0)
     /// Whether we have ended our side of the carrier.
     private final var isFinished: Bool = false
     /// How far the socket had sent when it was last seen to move.
@@ -119,6 +121,7 @@ open class HTTP2Connection: ChannelDelegate {
 
     /// Leaves the peer's frames in the socket, or reads them again.
     public final func setReading(_ reads: Bool) {
+        readingSince = reads ? loop.now : nil
         if reads { carrier.resumeReading() } else { carrier.pauseReading() }
     }
 
@@ -343,7 +346,7 @@ open class HTTP2Connection: ChannelDelegate {
         let mark: UInt64? = carrier.sendingMark
         if mark == nil || mark != sending.mark { sending = (mark, loop.now) }
         if isPast(settings.writeTimeout, sending.since) { return fail(.beyond(.time, "the connection was not read in time")) }
-        if let since = session.incompleteSince, isPast(settings.headTimeout, since) {
+        if let since = session.incompleteSince, let readingSince, isPast(settings.headTimeout, max(since, readingSince)) {
             guard session.awaitsClientPreface else { return fail(.beyond(.time, "headers took too long")) }
             // Browsers open spare connections that they may never use.
             session.confirmGoAway()
