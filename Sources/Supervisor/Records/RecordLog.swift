@@ -37,7 +37,7 @@ final class RecordLog {
     }
     /// Whether the file says that it stands in for lost records.
     private var isSubstitute = false
-    private var isPolling = false
+    private let polls: DiskQueue
     /// Set if the file was used after the running poll began.
     private var isPollOutdated = false
     /// The memory has records that the file lacks. Only a rewrite ends that.
@@ -58,6 +58,7 @@ final class RecordLog {
     private var isStopped = false
 
     static let noFolder = "server.state_dir is not set"
+    private static let damageText: StaticString = "the file of records is damaged"
     private static let slackBytes = 1 << 20
     private static let frameRecordsMax = 256
     private static let markRetryTime = Duration.seconds(4)
@@ -67,6 +68,7 @@ final class RecordLog {
     init(in folder: StateFolder, of replica: Replica) {
         self.folder = folder
         self.replica = replica
+        polls = DiskQueue(folder.disk)
     }
 
     var path: String { "\(directory)/\(RecordFile.name)" }
@@ -78,7 +80,10 @@ final class RecordLog {
     func refresh() {
         if let stall = folder.stall, !isStopped { return answerWaiting(stall) }
         let isCurrent = { [self] in expectation?.holds(in: folder.path()) ?? (directory == folder.path()) }
-        if running == nil, !isCurrent() { take(RecordSurvey(of: folder.path())) }
+        if running == nil, !isCurrent() {
+            let survey = RecordSurvey(of: folder.path())
+            take(survey, copyFailure: survey.damagedBytes.flatMap { folder.setAside($0, of: RecordFile.name, Self.damageText) })
+        }
         advance()
     }
 
@@ -86,17 +91,21 @@ final class RecordLog {
     func poll() {
         if !isBehind, !isUnreadable, folder.loop.now - lastFailure >= Self.failureMemory { failure = nil }
         if folder.path().isEmpty { return refresh() }
-        guard running == nil, !isPolling, !isStopped else { return }
-        let job = BackgroundJob { [path = folder.path(), expectation] in RecordSurvey(of: path, expecting: expectation) }
-        let ended: () -> Void = { [weak self] in self?.pollEnded(job.finish()) }
+        guard running == nil, polls.isIdle, !isStopped else { return }
         isPollOutdated = false
-        isPolling = (try? job.start(folder.loop, ended: ended)) != nil
+        polls.run(at: folder.path()) { [path = folder.path(), expectation] in
+            RecordSurvey(of: path, expecting: expectation)
+        } then: { [self] survey in
+            guard isValid(survey), let bytes = survey.damagedBytes else { return pollEnded(survey, copyFailure: nil) }
+            folder.setAside(bytes, of: RecordFile.name, Self.damageText, on: polls) { [self] in pollEnded(survey, copyFailure: $0) }
+        }
     }
 
-    private func pollEnded(_ survey: RecordSurvey) {
-        isPolling = false
-        guard !isPollOutdated, !isStopped, survey.directory == folder.path() else { return }
-        take(survey)
+    private func isValid(_ polled: RecordSurvey) -> Bool { !isPollOutdated && !isStopped && polled.directory == folder.path() }
+
+    private func pollEnded(_ survey: RecordSurvey, copyFailure: String?) {
+        guard isValid(survey) else { return }
+        take(survey, copyFailure: copyFailure)
         advance()
     }
 
@@ -120,7 +129,8 @@ final class RecordLog {
         isUnreadable ? nil : RecordSurvey.Expectation(directory: directory, file: file, size: size + tornBytes)
     }
 
-    private func take(_ survey: RecordSurvey) {
+    /// `copyFailure`: why no copy of a damaged file could be kept.
+    private func take(_ survey: RecordSurvey, copyFailure: String?) {
         isPollOutdated = true
         if exchange(&directory, with: survey.directory) != survey.directory { mark.folderChanged() }
         mark.observe(survey.mark, beside: survey.copy)
@@ -130,7 +140,7 @@ final class RecordLog {
         case .missing: failure = nil
         case .unreadable(let reason): leaveAlone(reason)
         case .read(let bytes, let contents, let opened):
-            adopt(bytes, contents, opened)
+            if let copyFailure { leaveAlone(copyFailure) } else { adopt(bytes, contents, opened) }
             replica.load(contents.map)
         }
     }
@@ -145,9 +155,6 @@ final class RecordLog {
 
     private func adopt(_ bytes: [UInt8], _ contents: RecordFile, _ opened: Result<WritableFile, SystemError>) {
         if contents.map.digest == replica.map.digest { isBehind = false }
-        if contents.isDamaged, let reason = folder.setAside(bytes, of: RecordFile.name, "the file of records is damaged") {
-            return leaveAlone(reason)
-        }
         do throws(SystemError) {
             file = try opened.get()
         } catch {

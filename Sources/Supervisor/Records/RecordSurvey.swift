@@ -46,6 +46,11 @@ struct RecordSurvey: Sendable {
         }
     }
 
+    var damagedBytes: [UInt8]? {
+        guard case .read(let bytes, let contents, _) = finding, contents.isDamaged else { return nil }
+        return bytes
+    }
+
     private static func presence(in directory: String) -> RuleMark.Presence {
         if directory.isEmpty { return .absent }
         let path = "\(directory)/\(NodeFiles.ruleMark)"
