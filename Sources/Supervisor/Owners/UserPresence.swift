@@ -38,7 +38,10 @@ final class UserPresence: NodeFeature {
             return seen.isEmpty ? nil : JSONValue(strings: rows.sorted()).documentBytes
         }
         file.merge = { [unowned self] bytes in
-            for words in ((try? JSONValue.parse(bytes.span, bytesMax: bytes.count))?.allStrings ?? []).map({ $0.parts(between: " ") }) {
+            guard let rows = try? JSONValue.parse(bytes.span, bytesMax: bytes.count) else {
+                return .incomplete("the times when users were last online can't be read")
+            }
+            for words in rows.allStrings.map({ $0.parts(between: " ") }) {
                 guard words.count == 2, let id = UInt64(words[0], radix: 16), let time = UInt32(words[1]) else { continue }
                 seen[id] = max(seen[id] ?? 0, UInt64(time))
             }
