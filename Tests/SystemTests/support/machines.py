@@ -53,9 +53,10 @@ class Machine(namespaces.Host):
         """The oldest first."""
         return sorted(json.loads(self.ask("events", "--output", "json")), key=lambda event: event["id"])
 
-    def holders(self, endpoint):
-        """The IDs of the nodes that have its agents."""
-        return [node for row in self.status("endpoints") if row["endpoint"] == endpoint for node in row["nodes"].split()]
+    def has_agent(self, endpoint):
+        """`endpoint` may start with its tenant."""
+        rows = json.loads(self.get("/status/endpoints").body)
+        return any(row["agents"] for row in rows if row["endpoint"] == endpoint.rpartition("/")[2])
 
     def invite(self, *flags):
         return shlex.split(self.piko("server", "invite-node", *self.control, *flags).stdout)[2:]
