@@ -339,6 +339,7 @@ def test_held_requests_alone_make_memory_short(start, share, stack):
     share(node, BUSY)
     for _ in range(30):
         send_page_requests(stack, node, "/slow/600000")
+    wait_until(lambda: counted(node, "requests_held") > 1_800, PATIENCE, "held requests", every=0.1)
     wait_until(lambda: not window_grows(node), 10 * SLOW, "windows stop growing", every=0.1)
     stack.close()
     wait_until(lambda: window_grows(node), PATIENCE, "windows grow again", every=0.1)

@@ -32,7 +32,7 @@ struct MemoryOutlook {
 
     /// Reservations alone stop nobody, because a slow service may send only small responses.
     private var isClosed: Bool { level.hasReached(.wait) && expected.hasReached(.refuseHolders) }
-    private var hasFullSurplus: Bool { surplus >= level.share(at: .wait) }
+    private var hasFullSurplus: Bool { surplus >= level.share(at: .wait) / 2 }
 
     private var expected: MemoryLevel { level.adding(reserved, others: reservedByOthers) }
     /// With its sockets and spare buffer space, a download can take twice its reservation.
