@@ -44,7 +44,10 @@ def block(language):
 
 
 def run_hook(site, certificate):
-    """Runs the manual's hook in the site's folders. The group nogroup stands in for caddy."""
+    """Runs the manual's hook in the site's folders. The group nogroup stands in for caddy.
+
+    Caddy's hook runs cd, install and caddy reload. nginx's runs cd, umask 077, cat and nginx -s reload.
+    """
     shutil.copy(certificate, site.folder / "fullchain.pem")
     shutil.copy(KEY, site.folder / "privkey.pem")
     (hook,) = (text for text in re.findall("```sh\n(#!.*?)```", RECIPE, re.S) if site.name in text)
