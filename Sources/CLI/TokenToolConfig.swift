@@ -42,7 +42,7 @@ struct TokenCreationConfig: Configuration {
             """),
         Setting(
             "host", list: \.hosts, placeholder: "HOST", check: ClaimRule.hostPattern,
-            "A host that the agent may claim. *.example.com permits every host below example.com. By default, it may claim none."),
+            "A custom domain that the agent may claim. *.example.com permits every host below example.com. None by default."),
         Setting(
             "port", list: \.ports, placeholder: "PORTS", check: ClaimRule.ports,
             "A port that the agent may claim: a number, a range such as 20000-20009, or any. By default, it may claim none."),

@@ -17,7 +17,7 @@ package struct AffectedOwner: Document {
         owner.map(&fields)
         fields.map("endpoints", &endpoints)
         fields.map("examples", &examples, "The first few of those endpoints.")
-        fields.map("address", &address, "A way in to the first example that has changed.")
+        fields.map("address", &address, "An address of the first example whose access has changed.")
     }
 
     fileprivate func text(withAddress: Bool) -> String {
@@ -40,12 +40,12 @@ package struct AccessChange: Document {
         self.effect = effect
         heading =
             switch effect {
-            case .opened: "Now open to anyone"
+            case .opened: "Now public"
             case .widened: "Now admit more visitors"
             case .needsToken: "Now need a token"
             case .needsLogin: "Now need a login"
             case .narrowed: "Now admit fewer visitors"
-            case .lostWay: "Lose a way in"
+            case .lostWay: "Lose an address"
             case .closed: "Now admit nobody"
             }
     }
@@ -97,7 +97,7 @@ package struct AccessReport: Document {
 
     package mutating func map(_ fields: inout Fields) {
         fields.map("changes", &changes, "An endpoint can be in several.")
-        fields.map("still_open", &stillOpen, "The first few ways that stay open to anyone, although their endpoint gets a guard.")
+        fields.map("still_open", &stillOpen, "The first few addresses that stay public, although their endpoint gets a guard.")
         fields.map("still_open_count", &stillOpenCount)
         fields.map("unchecked", &unchecked, "The endpoints for which the report had no time.")
         fields.map("unreachable", &unreachable, "The nodes whose endpoints may be missing.")
@@ -107,8 +107,8 @@ package struct AccessReport: Document {
     package var lines: [String] {
         if isEmpty { return ["No connected endpoint gains or loses visitors."] }
         var lines = changes.flatMap(\.lines)
-        if !stillOpen.isEmpty { lines += ["Still open to anyone:"] + stillOpen.map { "  \($0.endpoint), by \($0.address)" } }
-        if stillOpenCount > stillOpen.count { lines.append("  and more: \(stillOpenCount) ways in all") }
+        if !stillOpen.isEmpty { lines += ["Still public:"] + stillOpen.map { "  \($0.endpoint), by \($0.address)" } }
+        if stillOpenCount > stillOpen.count { lines.append("  and more: \(stillOpenCount) addresses in all") }
         if unchecked > 0 { lines.append("There was no time to check \(unchecked) endpoints; check those that matter with piko explain.") }
         return lines + unreachable.map { "Node \($0) does not answer, so its endpoints may not be counted." }
     }

@@ -204,7 +204,7 @@ package struct RevocationDocument: ChangeAnswer {
         fields.map("sub", &subject)
         fields.map("tenant", &tenant)
         fields.map("read_only", &isReadOnly, "It lasts while a node's file lists it.")
-        fields.optional("ended", &ended, "Up to \(Self.endedMax) listed tokens that this request has ended.")
+        fields.optional("ended", &ended, "Up to \(Self.endedMax) listed tokens that this request has revoked.")
         receipt.map(&fields)
     }
 }

@@ -81,13 +81,13 @@ package struct WayVerdict: Document {
     package var refusal: String?
     package var summary = ""
 
-    private static let openSummary = "Anyone gets in, unless the agent has a guard of its own."
+    private static let openSummary = "Anyone has access, unless the agent has a guard of its own."
 
     package init() {}
 
     package init(refusal: String) {
         self.refusal = refusal
-        summary = "Nobody gets in this way: \(refusal)."
+        summary = "Nobody has access at this address: \(refusal)."
     }
 
     package init(_ way: WayIn) {
@@ -110,8 +110,8 @@ package struct WayVerdict: Document {
     package mutating func map(_ fields: inout Fields) {
         fields.map("guards", &guards, "A visitor must pass all of them. An agent may have more of its own.")
         fields.map("needs_token", &needsToken)
-        fields.map("refusal", &refusal, "Why nobody gets in.")
-        fields.map("summary", &summary, "Who gets in, in words.")
+        fields.map("refusal", &refusal, "Why nobody has access.")
+        fields.map("summary", &summary, "Who has access, in words.")
     }
 }
 
@@ -119,6 +119,15 @@ package struct WayVerdict: Document {
 package struct WayDocument: Document {
     package enum State: String, FieldWord {
         case open, guarded, closed
+
+        /// The manual's word. Programs read the raw value.
+        package var term: String {
+            switch self {
+            case .open: "public"
+            case .guarded: "protected"
+            case .closed: "closed"
+            }
+        }
     }
 
     package var address = ""
@@ -139,7 +148,7 @@ package struct WayDocument: Document {
     package mutating func map(_ fields: inout Fields) {
         fields.map("address", &address, "A URL, except for the ways header and connect.")
         fields.map("way", &way, "What chooses the endpoint.")
-        fields.map("state", &state, "A way is open if strangers get in, even if it denies some addresses.")
+        fields.map("state", &state, "open means public: strangers have access, even if some IP addresses are denied.")
         verdict.map(&fields)
     }
 }
@@ -173,19 +182,19 @@ package struct Explanation: Document {
     /// No way is left.
     package mutating func refuse(_ reason: String) {
         verdict.refusal = reason
-        verdict.summary = "Nobody gets in: \(reason)."
+        verdict.summary = "Nobody has access: \(reason)."
     }
 
     package mutating func map(_ fields: inout Fields) {
         fields.map("url", &url)
         owner.map(&fields)
         fields.map("endpoint", &endpoint, "With its tenant, if it has one.")
-        fields.map("way", &way, "What chose the endpoint. For a name, this and the guards describe its easiest way in.")
+        fields.map("way", &way, "What chose the endpoint. For a name, this and the guards describe its least protected address.")
         fields.map("agents", &agents, "Its tunnels in the whole cluster.")
         fields.map("agent_guards", &agentGuards, "The guards that all its agents are known to enforce themselves, such as password.")
         verdict.map(&fields)
         fields.map("notes", &notes)
-        fields.map("ways", &ways, "All ways in to the endpoint. A URL or a port selects one.")
+        fields.map("ways", &ways, "All addresses of the endpoint. A URL or a port selects one.")
     }
 }
 

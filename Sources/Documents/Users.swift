@@ -36,12 +36,12 @@ package struct UserChange: RequestDocument, Equatable, Sendable {
             "How many they may start per second on each node. 0, the default, means no limit.")
         fields.optional(
             "max_byte_rate", &byteRateMax, limits: limits, flag: "max-byte-rate NUMBER",
-            "Their bytes per second on each node, in both directions together. 0, the default, means no limit.")
+            "Their bandwidth limit, in bytes per second on each node, in both directions together. 0, the default, means no limit.")
     }
 
     /// Those that every user has.
     fileprivate mutating func mapUsualSettings(_ fields: inout Fields) {
-        fields.optional("hosts", &hosts, flag: "host HOST", "The hosts that the user may claim, such as *.example.com.")
+        fields.optional("hosts", &hosts, flag: "host HOST", "The custom domains that the user may claim, such as *.example.com.")
         fields.optional(
             "ports", &ports, flag: "port PORTS",
             """

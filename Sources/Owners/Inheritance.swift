@@ -26,7 +26,7 @@ public struct Inheritance {
 
     /// What a new user of this name would get from another owner, or nil.
     public func ofUser(_ name: String) -> String? {
-        if book.mayHaveFleet(name) { return "a fleet has it until you revoke its enrolment token for good" }
+        if book.mayHaveFleet(name) { return "a fleet has it until you revoke its enrolment token permanently" }
         if hasHadOwner(name) { return gift(for: name) }
         return coveringPrefixes(of: name).first(where: hasHadOwner).flatMap { prefixes[$0] }
     }

@@ -68,7 +68,7 @@ public enum RecordRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         case .catchingUp: "this node is still catching up with the cluster; try again in a few seconds"
         case .full: "the cluster's records are at their limit; remove users or domains that you no longer need"
         case .invalid(let reason): reason
-        case .ended(let key): "\(key) has ended and cannot be changed"
+        case .ended(let key): "\(key) is revoked or removed, and cannot be changed"
         case .cannotStore(let reason): "cannot store the change: \(reason)"
         }
     }

@@ -21,22 +21,22 @@ public struct DirectConfig: Equatable, Sendable {
             "enabled", \.isEnabled,
             """
             Offer agents the direct transport, which gives each stream its own TCP connection. Agents that don't support it use \
-            their main connection.
+            their session.
             """),
         Setting(
             "max_connections", \.connectionsMax, check: Rule.within(1...65_536),
-            "The maximum number of direct connections per endpoint and worker. Extra streams use the agents' main connections."),
+            "The maximum number of data connections per endpoint and worker. Extra streams use the agents' sessions."),
         Setting(
             "max_idle", \.idleMax, check: Rule.within(1...65_536),
-            "The maximum number of idle direct connections per agent listener."),
+            "The maximum number of idle data connections per agent listener."),
         Setting(
             "max_idle_per_node", \.nodeIdleMax, check: Rule.within(0...1_000_000),
             """
-            Refuse new direct connections while the node has this many idle ones. Each worker gets an equal share. Extra streams use \
-            the agents' main connections. 0 allows 512 for each worker, as far as memory permits, and at least 2,048 in all.
+            Refuse new data connections while the node has this many idle ones. Each worker gets an equal share. Extra streams use \
+            the agents' sessions. 0 allows 512 for each worker, as far as memory permits, and at least 2,048 in all.
             """),
         Setting(
             "idle_timeout", \.idleTimeout, check: Rule.positive,
-            "Close a direct connection after it has been idle for this long."),
+            "Close a data connection after it has been idle for this long."),
     ]
 }

@@ -197,7 +197,7 @@ public struct ServerConfig: Configuration {
                 Setting(
                     "admin.bind_addr", \.admin.bindAddress,
                     """
-                    The address to listen on for the web page, /health, /ready, /metrics and /status. Omit the host to listen on all \
+                    The address to listen on for the web UI, /health, /ready, /metrics and /status. Omit the host to listen on all \
                     IPv4 and IPv6 addresses.
                     """),
                 Setting("admin.advertise_addr", \.admin.advertiseAddress, AdvertiseAddress.help("admin.bind_addr")),

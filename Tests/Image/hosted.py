@@ -49,7 +49,7 @@ def run_commands(machine):
 
 
 def open_page(machine):
-    link = machine.type(block("piko server page")).split()[-1]
+    link = machine.type(block("piko server ui")).split()[-1]
     expect(link.startswith(f"https://admin.{DOMAIN}/") and "<html" in machine.visit(link), "apply - sets admin.host, and the link opens")
 
 

@@ -55,7 +55,7 @@ def test_explain_and_the_reports_agree_with_visitors_on_every_kind_of_way(world)
     world.check()
     assert {door.address.split(":")[0] for door in world.entered} >= {"https", "tcp", "tls", "udp"}
     wait_until(lambda: "anyone reaches acme/x-tls" in str(world.node.status("problems")), PATIENCE)
-    assert f":{world.site.ports[0]} is open" in told(world, "explain", "ada-db")
+    assert f":{world.site.ports[0]} is public" in told(world, "explain", "ada-db")
     assert "Endpoint:  ada-db, by claim" in told(world, "explain", world.site.ports[0])
     assert "piko explain ada-db" in told(world, "explain", f"ada-db.{DOMAIN}")
     for change in (
@@ -88,7 +88,7 @@ def test_a_rule_names_the_tenants_that_it_closes_and_can_leave_them_out(world):
     wait_until(lambda: not served(), PATIENCE)
     refused = piko("rules", "add", "ada-w*", "--require-token", "--without-tenant", *world.node.control)
     assert refused.returncode == 1 and "piko rules set" in refused.stderr and not served()
-    assert "open to anyone:\n  tenant acme" in told(world, "rules", "set", "ada-w*", "--require-token", "--without-tenant")
+    assert "Now public:\n  tenant acme" in told(world, "rules", "set", "ada-w*", "--require-token", "--without-tenant")
     assert "acme" not in told(world, "rules", "add", "ada-w*", "--allow-ip", OFFICE, "--without-tenant")
     assert "acme" not in told(world, "rules", "set", "ada-w*", "--allow-ip", OFFICE)
     wait_until(lambda: served() == ["acme/ada-web"], PATIENCE)

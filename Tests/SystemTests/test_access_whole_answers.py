@@ -34,7 +34,7 @@ def test_explain_names_the_guards_that_all_agents_have(joined, program, service)
         assert {way["state"] for way in said["ways"]} == {"guarded"}
     share(nodes[1])
     expect(3, [])
-    assert explain(nodes[0])["summary"].startswith("Anyone gets in")
+    assert explain(nodes[0])["summary"].startswith("Anyone has access")
 
 
 def test_a_report_names_the_port_that_stays_open(joined, program, service):
@@ -48,8 +48,8 @@ def test_a_report_names_the_port_that_stays_open(joined, program, service):
         return succeeds(*words, "--dry-run", "--output", "table", *node.control)
 
     said = report("tenants", "put", "acme", "--public=false")
-    assert "Now need a token" in said and "Still open to anyone:\n  acme/db, by tcp://" in said and f":{port}\n" in said
-    assert "Still open" not in report("rules", "add", "acme/db", "--require-token")
+    assert "Now need a token" in said and "Still public:\n  acme/db, by tcp://" in said and f":{port}\n" in said
+    assert "Still public" not in report("rules", "add", "acme/db", "--require-token")
 
 
 def test_status_shows_the_owner_a_port_that_the_operator_has_opened(new_site, program, service, tmp_path):

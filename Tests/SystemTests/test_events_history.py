@@ -122,7 +122,7 @@ def test_a_chat_gets_only_text_and_bad_options_are_refused(pair):
     pair.receiver.status = 204
     assert pair.apply(format="text").returncode == 0
     succeeds("events", "--test", *pair.nodes[1].control)
-    assert {"text": "Piko: this is a trial message (localhost)."} in pair.receiver.messages
+    assert {"text": "Piko: this is a test message (localhost)."} in pair.receiver.messages
     assert pair.apply().returncode == 0
     pair.receiver.messages.clear()
 

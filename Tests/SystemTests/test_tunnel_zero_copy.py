@@ -177,7 +177,7 @@ def test_only_the_payload_leaves_tls_in_a_cluster(joined, program, listen, peers
             with pass_through(member, "ada-fast") as client:
                 assert not is_visible(client, link)
         report = diagnose.Diagnosis("agent", "diagnose", "tcp", "ada-fast", service, *flags, "--zero-copy")
-        assert "has an address list" in report["ada-fast: splice"]["found"]
+        assert "has an access list" in report["ada-fast: splice"]["found"]
         secrets = [token[:40].encode(), b"x-piko-", b"PIKO\x01", VISITOR.encode(), b"\xff\xff" + socket.inet_aton(VISITOR)]
         assert [secret for secret in secrets if secret in link.seen] == []
 
@@ -308,7 +308,7 @@ def assert_stays_in_tls(agent, port):
         with greeted(connect(port)) as client:
             assert echoes(client)
     (warning,) = agent.logged(NO_EFFECT)
-    assert "ends TLS, or the server is older" in warning["reason"]
+    assert "terminates TLS, or the server is older" in warning["reason"]
     assert not agent.logged("connection opened", zero_copy=True)
 
 

@@ -98,7 +98,7 @@ def visit_first_endpoint(browser, machine):
 @pytest.mark.parametrize("form, prefix", [("Command", ""), ("PIKO_LOGIN", "export ")])
 def test_with_an_admin_key(machine, browser, form, prefix):
     machine.serve("--domain", "piko.localhost")
-    browser.get(machine.run("piko server page").replace("localhost", "127.0.0.1"))
+    browser.get(machine.run("piko server ui").replace("localhost", "127.0.0.1"))
     (share,) = commands(browser, "Serve")
     assert not is_shown(browser, "charts") and not is_shown(browser, "tiles")
     assert_fits(browser, "start")

@@ -125,7 +125,7 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     browser.expected = ["status of 400"]
     open_as_admin(browser, near)
     browser.show("endpoint?name=ada-wiki")
-    browser.wait(lambda: "Who gets in" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
+    browser.wait(lambda: "Who has access" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
     press(browser, "Protect")
     # This server has no login and no tenants.
     assert [one.get_attribute("name") for one in browser.find_elements(By.CSS_SELECTOR, "dialog [name]")] == ["allow_ip", "require_token"]
@@ -142,7 +142,7 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     assert_fits(browser, "protected")
     # The agent's node has another port.
     expect(browser, "ways", "Certificate", "from a file", "", "", "")
-    expect(browser, "ways", "State", "", "guarded", "guarded", "guarded")
+    expect(browser, "ways", "State", "", "protected", "protected", "protected")
     assert "fewer visitors: ada-wiki" in browser.text("#notice")
     press(browser, "Change rule")
     fill(browser, allow_ip="198.51.100.7")

@@ -38,7 +38,7 @@ struct Invite: Equatable {
         let rewordings = [
             ("endpoint not permitted", "endpoint not permitted (your invite covers \(invite.endpoints.joined(separator: " and ")))"),
             ("(the token is revoked)", "(your invite is revoked)"),
-            ("expired token", "expired token (your invite has ended)"),
+            ("expired token", "expired token (your invite has expired)"),
             ("invalid token", "invalid token (the server does not accept your invite)"),
             ("429: too many endpoints", "429: too many endpoints (your invite has a limit)"),
             ("429: too many tunnels", "429: too many tunnels (your invite has a limit)"),

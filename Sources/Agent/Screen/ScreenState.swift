@@ -110,7 +110,7 @@ struct ScreenState {
         }
         let text = "protected by " + listener.guards.joined(separator: " and ")
         guard let link = listener.service?.settings.link?.link else { return [Fact("Access", text, .good)] }
-        guard link.secondsLeft > 0 else { return [Fact("Access", "closed: the secret link has ended; restart for a new one", .bad)] }
+        guard link.secondsLeft > 0 else { return [Fact("Access", "closed: the secret link has expired; restart for a new one", .bad)] }
         let access = Fact("Access", "\(text) until \(TerminalText.localTime(link.end))", .good)
         guard listener.isConnected(), listener.uncertifiedHosts.isEmpty || !listener.addresses.isEmpty else { return [access] }
         return [Fact("Link", link.url(at: listener.addresses.first ?? "https://HOST"), .strong), access]

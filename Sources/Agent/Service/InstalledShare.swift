@@ -76,7 +76,7 @@ struct InstalledShare {
         guard let offer = ShareOffer(unit), let twin = all.first(where: { $0.offer?.conflicts(with: offer) == true }) else { return }
         throw ProgramError(
             """
-            \(twin.name) is already installed, and serves the same endpoint with other guards, so visitors could get in through \
+            \(twin.name) is already installed, and serves the same endpoint with other guards, so visitors could reach it through \
             either share; first run sudo piko service remove \(twin.name)
             """)
     }

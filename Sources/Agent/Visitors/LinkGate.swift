@@ -84,6 +84,6 @@ final class LinkGate {
     private func cutVisitors() {
         let cut = visitors.values
         visitors = [:]
-        for visitor in cut { _ = visitor.revoke(HTTPError(status: 403, reason: "the secret link has ended")) }
+        for visitor in cut { _ = visitor.revoke(HTTPError(status: 403, reason: "the secret link has expired")) }
     }
 }

@@ -21,7 +21,7 @@ enum LinkPage {
           const failed = () => say('The site did not answer. Reload this page to try again.');
           fetch(location.origin + location.pathname, {method: 'POST'}).finally(() => offer('', 0)).then((response) => {
             if (response.ok) location.replace('./');
-            else if (response.status === 403) say('This link has ended or is incomplete. Ask its owner for a new one.');
+            else if (response.status === 403) say('This link has expired or is incomplete. Ask its owner for a new one.');
             else failed();
           }, failed);
         })();

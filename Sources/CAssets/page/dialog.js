@@ -70,7 +70,7 @@ function effects({ changes = [] } = {}) {
   });
 }
 
-const openWays = (report) => (report?.still_open ?? []).map((way) => `${way.endpoint} is still open to anyone by ${way.address}.`);
+const openWays = (report) => (report?.still_open ?? []).map((way) => `${way.endpoint} is still public at ${way.address}.`);
 
 function explain(error, isNew) {
   if (error.status === 412) return isNew ? "This name is taken." : "Someone else has changed this. Close the dialog and open it again.";

@@ -107,10 +107,11 @@ const traffic = new Table($("traffic"), "Endpoints: state and traffic at all nod
   { name: "Nodes", value: (row) => row.nodes.map(nodeLabel).join(", "), kind: () => "name muted", title: (row) => row.nodes.map(nodeLabel).join(", ") },
 ], listOptions);
 
-const ways = new Table($("ways"), "The endpoint's ways in, with the server's guards", [
-  { name: "Way", value: (row) => row.place, text: addressText, kind: () => "name wide", link: webLink },
-  { name: "State", value: (row) => row.state ?? "", kind: (row) => `pill ${row.state === "guarded" ? "good" : ""}` },
-  { name: "Who gets in", text: (row) => row.summary, kind: () => "cause wide", title: (row) => row.summary },
+const ACCESS_TERMS = { open: "public", guarded: "protected" };
+const ways = new Table($("ways"), "The endpoint's addresses, with the server's guards", [
+  { name: "Address", value: (row) => row.place, text: addressText, kind: () => "name wide", link: webLink },
+  { name: "State", value: (row) => ACCESS_TERMS[row.state] ?? row.state ?? "", kind: (row) => `pill ${row.state === "guarded" ? "good" : ""}` },
+  { name: "Who has access", text: (row) => row.summary, kind: () => "cause wide", title: (row) => row.summary },
   {
     name: "Certificate", text: (row) => [certificateText(row), row.error].filter(Boolean).join(": "),
     kind: (row) => `${certificateKind(row)} ${row.error ? "cause" : ""}`,
@@ -211,7 +212,7 @@ $("change-rule").addEventListener("click", () => {
   if (rule.require_token) tokenChoices.reverse();
   confirmChange({
     title: `Change the rule for ${rule.match}`, verb: "Save", done: `Changed the rule for ${rule.match}.`, fields: ruleFields(rule, tokenChoices),
-    effect: () => "The rule gets exactly these guards. Nobody else gets in meanwhile.",
+    effect: () => "The rule gets exactly these guards. Nobody else has access meanwhile.",
     send(values) {
       const settings = ruleSettings(values, rule.match, rule);
       if (settings.allow_email.length || settings.allow_domain.length) settings.provider = rule.provider;
@@ -270,7 +271,7 @@ export function drawEndpoint() {
   setLink($("endpoint-url").firstChild, link);
   setFacts($("endpoint-facts"), !row ? {} : {
     "Kind": known.kind, "Owner": owner(row),
-    "Who gets in": explanation?.summary, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
+    "Who has access": explanation?.summary, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
     "Requests": `${rate(row.requests)} a second; ${number(row.total)} since the nodes started, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,
   });

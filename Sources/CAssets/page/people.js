@@ -46,7 +46,7 @@ function endings(list, row, closing, [verb, past]) {
     row.suspended
       ? action("Resume", "Resumed", `The tokens of ${row.name} will work again.`, toggle, false)
       : action("Suspend", "Suspended", `${closes} The tokens work again after you resume.`, toggle, true),
-    action(verb, past, `${closes} It ends all tokens, and frees the hosts and ports. You can't undo this.`, () => update("DELETE", list, row), true),
+    action(verb, past, `${closes} It revokes all tokens, and frees the hosts and ports. You can't undo this.`, () => update("DELETE", list, row), true),
   ];
 }
 

@@ -23,7 +23,7 @@ function stepsWithDomain() {
   const invite = session.mayChange
     ? step("Invite a user", ["Start with yourself. Each user gets their own addresses under ", code(session.server.domain), "."],
       element("button", { type: "button", className: "primary", onclick: inviteUser }, "Invite a user"))
-    : step("Invite a user", ["Run this on the server. To invite from this page, open the link that ", code("piko server page"), " prints."],
+    : step("Invite a user", ["Run this on the server. To invite from this page, open the link that ", code("piko server ui"), " prints."],
       copyBox("piko users invite ada"));
   return [
     invite,

@@ -36,7 +36,7 @@ struct ChartState {
         let endsTLS = isAutomatic || !chart.under("proxy.tls").texts.isEmpty
         if !endsTLS, let key = ["proxy.tls.client_cas", "upstream.tls.client_cas"].first(where: { !before[$0].isEmpty }) {
             throw ConfigError(
-                "\(key): the backup demands client certificates, so the pods must end TLS; install without Ingress or Gateway")
+                "\(key): the backup demands client certificates, so the pods must terminate TLS; install without Ingress or Gateway")
         }
         let unused = (isAutomatic ? [] : ["acme"]) + (endsTLS ? [] : ["proxy.tls", "upstream.tls"])
         let kept = before.removing(Self.entranceKeys + unused).removing(chart.keys)

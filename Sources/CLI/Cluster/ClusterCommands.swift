@@ -34,7 +34,7 @@ enum ClusterCommands {
             the next steps (docs/theft.md). The exit status is 1 if a worker may have left such connections open.
             """,
         command: .serverNewKeys,
-        flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that all invites end.")]
+        flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that this revokes all invites.")]
             + ServerCommands.controlFlags, examples: [ExampleSpec("piko server new-keys --yes", "Run it on one node only:")])
 
     static let recordsKey = CommandSpec(
@@ -72,7 +72,7 @@ enum ClusterCommands {
     static func newKeys(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         guard value("yes", invocation)?.lowercased() == "true" else {
             throw CommandFailure(
-                "piko: new keys end every invite and admin key, and separate this node from all others; add --yes to go on")
+                "piko: new keys revoke every invite and admin key, and separate this node from all others; add --yes to go on")
         }
         let answer = NewKeysAnswer(try ask("new-keys", invocation, .null))
         let isPrinted = Output.print(answer.text)

@@ -17,7 +17,7 @@ enum NodeCommands {
                     FlagSpec(name: "state", placeholder: "STATE", help: "Only those that are active, draining, unreachable or stopped."),
                 ], ExampleSpec("piko nodes list --state unreachable", "Find the machines that need attention:")),
             ManageCommand.spec(
-                "remove", "Remove a node that is gone for good.",
+                "remove", "Remove a node that is permanently gone.",
                 "Its usage totals and devices stay. The machine keeps its keys, so it is a member again if it returns.",
                 arguments: [ArgumentSpec(name: "NAME", help: "The node's host name or ID.")],
                 ExampleSpec("piko nodes remove gateway-2", "Give up a broken machine:")),

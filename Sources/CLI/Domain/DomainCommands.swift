@@ -33,6 +33,6 @@ enum DomainCommands {
         flags: InviteConfig.keys.map(FlagSpec.init),
         examples: [
             ExampleSpec("piko server invite ada --ssh-key ada.pub", "Let ada use ssh -R, without installing Piko:"),
-            ExampleSpec("piko server invite --revoke ada", "End her access while the server is stopped:"),
+            ExampleSpec("piko server invite --revoke ada", "Revoke her access while the server is stopped:"),
         ])
 }

@@ -117,7 +117,7 @@ struct InviteCommand {
             let reason = answer == nil ? "the server is stopped, older, or without a control socket" : "the cluster cannot store users now"
             Output.complain("Note: \(reason). So this is an invite of the old kind, which carries its own permissions.\n")
         }
-        let expiry = order.expiry.map { "until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? "without an end"
+        let expiry = order.expiry.map { "until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? "with no expiry"
         guard let ssh else {
             let news = "Invited \(name) \(expiry), for the endpoints \(name) and \(name)-*."
             Output.complain(InviteNote.text(after: news, for: name) + "\n")

@@ -18,14 +18,14 @@ struct InviteConfig: Configuration {
     init() {}
 
     static let schema = Schema<InviteConfig>([
-        Setting("revoke", \.revokes, "End the user on all nodes: its invites, tunnels, connections, hosts and ports."),
+        Setting("revoke", \.revokes, "Revoke the user on all nodes, close its connections, and free its hosts and ports."),
         Setting(
             "ssh_key", \.sshKeyFile, placeholder: "FILE",
             "Invite the owner of this public SSH key, who then needs only ssh -R. Needs root and the Debian packages."),
         Setting("expires", \.expires, check: Rule.notNegative, "How long the invite is valid. 0 means that it never expires."),
         Setting(
             "host", list: \.hosts, placeholder: "HOST",
-            "A host outside the server's domain that the user may claim. *.example.com permits every host below example.com."),
+            "A custom domain that the user may claim. *.example.com permits every host below example.com."),
         Setting(
             "port", list: \.ports, placeholder: "PORTS",
             "A public TCP port that the user may claim: a number, a range such as 20000-20009, or any."),

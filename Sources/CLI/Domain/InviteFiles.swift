@@ -67,7 +67,7 @@ struct InviteFiles {
         guard try files.locking(recorded).isDamaged else { return }
         throw CommandFailure(
             """
-            piko: \(files.invitesPath(of: name)) is damaged, so not all invites of \(name) are known. To end all of them for good, add \
+            piko: \(files.invitesPath(of: name)) is damaged, so not all invites of \(name) are known. To revoke all of them permanently, add \
             "- sub: \(name)" to \(VisibleText.escaping(terms.revocationFile)). Then remove the damaged file.
             """)
     }

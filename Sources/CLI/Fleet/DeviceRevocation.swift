@@ -11,13 +11,13 @@ enum DeviceRevocation {
     private static let tenantFlag = FlagSpec(name: "tenant-id", placeholder: "TEXT", help: "The tenant that owns it.")
 
     static let command = ManageCommand.spec(
-        "revoke", "Lock a device out for good.", "Closes the device's tunnels at all nodes. Its key can't enrol again.",
+        "revoke", "Lock a device out permanently.", "Closes the device's tunnels at all nodes. Its key can't enrol again.",
         arguments: [FleetCommands.device], flags: [tenantFlag],
         ExampleSpec("piko fleet revoke pump-k7d2m9xq4hw8rt3ncb5f", "Lock out a stolen device:"))
 
     static let stopEnrolment = ManageCommand.spec(
-        "stop-enrolment", "End an enrolment token for good.",
-        "No new device can enrol with the token. Enrolled devices stay. Without --tenant-id, it ends every enrolment token with this ID.",
+        "stop-enrolment", "Stop enrolment with a token permanently.",
+        "No new device can enrol with the token. Enrolled devices stay. Without --tenant-id, it stops every enrolment token with this ID.",
         arguments: [ArgumentSpec(name: "JTI", help: "The token's ID, as piko token inspect shows it.")], flags: [tenantFlag],
         ExampleSpec("piko fleet stop-enrolment image-1", "Once all devices of an image are online:"))
 

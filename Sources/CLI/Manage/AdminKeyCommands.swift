@@ -17,10 +17,10 @@ enum AdminKeyCommands {
         """,
         arguments: [ArgumentSpec(name: "NAME", help: "The key's holder, for the audit log.", isOptional: true)],
         flags: [
-            FlagSpec(name: "revoke", placeholder: "BOOL", isTruth: true, help: "End all keys with this name, or the key with this ID."),
+            FlagSpec(name: "revoke", placeholder: "BOOL", isTruth: true, help: "Revoke all keys with this name, or the key with this ID."),
             ManageCommand.expires("key", "0"),
         ], isLocal: true, ExampleSpec("piko server admin-key billing > billing.key", "Make a key for a program:"),
-        ExampleSpec("piko server admin-key --revoke billing", "End it:"))
+        ExampleSpec("piko server admin-key --revoke billing", "Revoke it:"))
 
     static let ui = ManageCommand.spec(
         "ui", "Print a link to the web UI that may make changes.",

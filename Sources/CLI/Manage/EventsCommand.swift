@@ -23,7 +23,7 @@ enum EventsCommand {
         flags: [
             FlagSpec(name: "since", placeholder: "DURATION", defaultText: "720h", help: "How far to look back."),
             FlagSpec(name: "limit", placeholder: "NUMBER", defaultText: "\(usualLimit)", help: "Show at most this many events."),
-            FlagSpec(name: "test", placeholder: "BOOL", isTruth: true, help: "Send a trial message to events.url instead."),
+            FlagSpec(name: "test", placeholder: "BOOL", isTruth: true, help: "Send a test message to events.url instead."),
         ],
         ExampleSpec("piko events acme --since 3h", "See what has happened to a customer:"),
         ExampleSpec("piko events acme/web", "Or to one of its endpoints:"),

@@ -185,7 +185,7 @@ struct ManageCommand {
         return finish(secret + "\n", answer)
     }
 
-    static func validity(_ expiry: DateTime?) -> String { expiry.map { "until \($0.text)" } ?? "without an end" }
+    static func validity(_ expiry: DateTime?) -> String { expiry.map { "until \($0.text)" } ?? "with no expiry" }
 
     private func finish(_ text: String, _ answer: JSONValue = .null) -> Int32 {
         guard Output.print(text) else { return 1 }

@@ -35,7 +35,7 @@ enum RuleCommands {
                 ExampleSpec("piko rules add 'pump-*' --require-token --without-tenant", "Keep your own fleet private:")),
             ManageCommand.spec(
                 "set", "Replace a rule in one step.",
-                "The rule gets exactly these guards. Nobody else gets in meanwhile, and visitors who meet them stay connected.",
+                "The rule gets exactly these guards. Nobody else has access meanwhile, and visitors who meet them stay connected.",
                 arguments: pattern, flags: guardFlags, needsFlag: true, otherFlags: options,
                 ExampleSpec("piko rules set ada-wiki --allow-email ada@example.com", "Take everyone else off the list:"),
                 ExampleSpec("piko rules set 'ada-*' --allow-ip 203.0.113.0/24 --dry-run", "See which endpoints it would affect:")),
@@ -50,10 +50,10 @@ enum RuleCommands {
         ])
 
     static let explain = ManageCommand.spec(
-        "explain", "Tell who owns an endpoint, and who gets in.",
-        "Shows the owner, the agents, and each way in with its guards. A URL or a port selects one way. It sends no request.",
+        "explain", "Tell who owns an endpoint, and who has access.",
+        "Shows the owner, the agents, and each address with its guards. A URL or a port selects one address. It sends no request.",
         arguments: [ArgumentSpec(name: "TARGET", help: "NAME, TENANT/NAME, a port's number, or an http, https, tls, tcp or udp URL.")],
-        ExampleSpec("piko explain ada-db", "See all ways in to an endpoint:"),
+        ExampleSpec("piko explain ada-db", "See the access at each address of an endpoint:"),
         ExampleSpec("piko explain https://ada-wiki.piko.example.com/", "Check that a site is protected:"),
         ExampleSpec("piko explain tcp://piko.example.com:20001", "See where a port leads:"))
 
@@ -95,7 +95,7 @@ enum RuleCommands {
         }
         lines += explanation.verdict.guards.map { "Guard:     \($0.summary) (\($0.source): \($0.match))" }
         for way in explanation.ways where hasSeveralWays {
-            lines.append("Way in:    \(way.address) is \(way.state)." + (way.state == .open ? "" : " \(way.verdict.summary)"))
+            lines.append("Access:    \(way.address) is \(way.state.term)." + (way.state == .open ? "" : " \(way.verdict.summary)"))
         }
         lines += explanation.notes + [explanation.verdict.summary]
         return command.print(answer, saying: lines.map { VisibleText.escaping($0) }.joined(separator: "\n"))

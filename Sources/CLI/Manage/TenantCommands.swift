@@ -57,9 +57,9 @@ enum TenantCommands {
                 ExampleSpec("piko tenants show acme", "Show a customer:")),
             put, token, TenantTokenCommands.tokens, TenantTokenCommands.newKeys,
             ManageCommand.spec(
-                "revoke", "Revoke a tenant's token for good.",
+                "revoke", "Revoke a tenant's token permanently.",
                 """
-                Closes the token's connections. piko tenants tokens lists the tokens. Revoking an enrolment token's ID also ends all \
+                Closes the token's connections. piko tenants tokens lists the tokens. Revoking an enrolment token's ID also revokes all \
                 devices that it has enrolled; piko fleet stop-enrolment keeps them.
                 """,
                 arguments: tenant,
@@ -74,10 +74,10 @@ enum TenantCommands {
                 "suspend", "Lock a tenant out for now.", "Closes its connections. Its agents keep trying, and its clients get 403.",
                 arguments: tenant, ExampleSpec("piko tenants suspend acme", "Suspend a customer:")),
             ManageCommand.spec(
-                "resume", "End a tenant's suspension.", "Its agents reconnect by themselves.", arguments: tenant,
+                "resume", "Lift a tenant's suspension.", "Its agents reconnect by themselves.", arguments: tenant,
                 ExampleSpec("piko tenants resume acme", "Let a customer back in:")),
             ManageCommand.spec(
-                "remove", "Remove a tenant for good.", "Deletes its keys, closes its connections, and frees its hosts and ports.",
+                "remove", "Remove a tenant permanently.", "Deletes its keys, closes its connections, and frees its hosts and ports.",
                 arguments: tenant, ExampleSpec("piko tenants remove acme", "Remove a customer:")),
         ])
 

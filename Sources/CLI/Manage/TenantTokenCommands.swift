@@ -23,7 +23,8 @@ enum TenantTokenCommands {
     static let newKeys = ManageCommand.spec(
         "new-keys", "Replace a tenant's secrets after a theft.",
         "Ends all tokens of its agents and clients, and closes its connections. Its other settings and its enrolled devices stay.",
-        arguments: tenant, flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that its tokens end.")],
+        arguments: tenant,
+        flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that this revokes its tokens.")],
         ExampleSpec("piko tenants new-keys acme --yes", "If you don't know which token was stolen:"))
 
     static func list(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
@@ -68,10 +69,10 @@ enum TenantTokenCommands {
     static func replaceKeys(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let name = command.name
         guard try command.value("yes") ?? false else {
-            throw CommandFailure("piko: new keys end the tokens of all agents and clients of \(name); add --yes to go on")
+            throw CommandFailure("piko: new keys revoke the tokens of all agents and clients of \(name); add --yes to go on")
         }
         return command.print(
-            try command.client.call(.post, path + "/new-keys"), saying: "\(name) has new secrets, and its old tokens have ended.",
+            try command.client.call(.post, path + "/new-keys"), saying: "\(name) has new secrets, and its old tokens are revoked.",
             hint: "piko tenants tokens \(name) shows who needs a new one from piko tenants token \(name).")
     }
 }

@@ -42,7 +42,7 @@ enum UserCommands {
                 "suspend", "Lock a user out for now.", "Closes the user's connections. Its names and invites stay.", arguments: user,
                 ExampleSpec("piko users suspend ada", "Suspend ada:")),
             ManageCommand.spec(
-                "resume", "End a user's suspension.", "The user's invites work again.", arguments: user,
+                "resume", "Lift a user's suspension.", "The user's invites work again.", arguments: user,
                 ExampleSpec("piko users resume ada", "Let ada back in:")),
             ManageCommand.spec(
                 "reset", "Replace all of a user's credentials.",
@@ -50,7 +50,7 @@ enum UserCommands {
                 arguments: user, flags: [ManageCommand.expires("invite", "8760h")], output: InviteLine.flag,
                 ExampleSpec("piko users reset ada", "After her laptop was stolen:")),
             ManageCommand.spec(
-                "revoke", "End a user's access for good.",
+                "revoke", "Revoke a user's access permanently.",
                 "Ends its invites, closes its connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
                 arguments: user, ExampleSpec("piko users revoke ada", "Revoke ada:")),
         ])
@@ -87,7 +87,7 @@ enum UserCommands {
 
     private static func reset(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let answer = try command.client.call(.post, path + "/reset", command.lifetime().json)
-        let status = try printInvite(answer, command, saying: "All earlier invites of \(command.name) have ended.")
+        let status = try printInvite(answer, command, saying: "All earlier invites of \(command.name) are revoked.")
         if try leavesSSHKey(command) { Output.complain("\(command.name) had an SSH key, which no longer shares anything.\n") }
         return status
     }

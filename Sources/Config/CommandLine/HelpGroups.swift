@@ -35,7 +35,7 @@ extension CommandSpec {
         "access-log": "The access log", "acme": "Automatic certificates",
         "tls": "TLS to the service", "health": "Health checks of the service",
         "fleet": "Devices that enrol", "enrol": "A device of a fleet", "control": "A device of a fleet",
-        "login": "Logins of visitors",
+        "login": "Logins of visitors (SSO)",
         "api": "The Kubernetes API", "ingress": "Ingresses", "services": "Exposed services",
     ]
 

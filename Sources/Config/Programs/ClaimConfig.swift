@@ -17,7 +17,7 @@ public struct ListenerClaims: Equatable, Sendable {
         Setting(
             path, list: \.claims.hosts, placeholder: "HOST", check: ClaimRule.host,
             """
-            Claim this host name for the endpoint. The token must permit it (piko token create --host), and the name's DNS record must \
+            Claim this custom domain for the endpoint. The token must permit it (piko token create --host), and its DNS record must \
             point to the server.
             """)
     }

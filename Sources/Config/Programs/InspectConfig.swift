@@ -24,7 +24,7 @@ public struct InspectConfig: Equatable, Sendable {
     static let settings: [Setting<InspectConfig>] = [
         Setting(
             "enabled", \.isEnabled, flag: "inspect",
-            "Keep recent HTTP requests in memory, and serve a local web page to view, search and replay them."),
+            "Keep recent HTTP requests in memory, and serve a local web UI to view, search and replay them."),
         Setting("bind_addr", \.bindAddress, "The inspector's IP address and port. If the port is taken, the next free one is used."),
         Setting(
             "password", \.password, traits: .password, isSecret: true,

@@ -36,7 +36,7 @@ public struct PortTLS: Equatable, Sendable {
             """),
         Setting(
             "client_cas", \.clientAuthorities, placeholder: "FILE", traits: .file, isGuard: true,
-            "Require client certificates signed by a CA in this PEM file."),
+            "Require client certificates (mTLS) signed by a CA in this PEM file."),
     ]
 
     static func split(_ text: String) -> (certificate: String, key: String)? {

@@ -40,7 +40,7 @@ public struct DomainDefaults {
             throw ConfigError(
                 """
                 server.domain: needs certificates; add --acme.accept-terms to get them from Let's Encrypt, or set proxy.tls.cert and \
-                proxy.tls.key. docs/server.md lists the keys for a proxy in front that ends TLS. To try Piko on this machine, use \
+                proxy.tls.key. docs/server.md lists the keys for a proxy in front that terminates TLS. To try Piko on this machine, use \
                 --domain piko.localhost
                 """)
         }

@@ -12,7 +12,7 @@ package enum AdminHost {
 
     static let setting = Setting<ServerConfig>(
         key, \.adminHostText, placeholder: "HOST", check: check,
-        "A host at which the proxy port serves the web page and the API over HTTPS, to holders of an admin key (docs/admin-host.md).")
+        "A host at which the proxy port serves the web UI and the API over HTTPS, to holders of an admin key (docs/admin-host.md).")
 
     @Sendable private static func check(_ text: String) -> String? {
         if text.isEmpty || DomainName.normalised(text) != nil { return nil }

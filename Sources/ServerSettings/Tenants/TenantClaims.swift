@@ -16,7 +16,7 @@ public struct TenantClaims: Equatable, Sendable {
     static let settings: [Setting<TenantClaims>] = [
         Setting(
             "hosts", list: \.hosts, placeholder: "HOST", check: ClaimRule.hostPattern,
-            "The hosts that the tenant's agents may claim. *.example.com permits every host below example.com. None by default."),
+            "Custom domains that its agents may claim. *.example.com permits every host below example.com. None by default."),
         Setting(
             "ports", list: \.ports, placeholder: "PORTS", check: ClaimRule.tenantPorts,
             "The ports that the tenant's agents may claim, such as 20000-20009. Two tenants can't share a port. None by default."),

@@ -120,7 +120,7 @@ public struct TenantConfig: Equatable, Sendable {
             Setting(
                 "max_byte_rate", \.byteRateMax,
                 """
-                The tenant's maximum bytes per second and node, in both directions together. Faster traffic is slowed down. No limit \
+                The tenant's bandwidth limit, in bytes per second and node, for both directions together. Faster traffic waits. No limit \
                 by default.
                 """
             ),
@@ -145,7 +145,7 @@ public struct TenantConfig: Equatable, Sendable {
             Setting(
                 "domains", list: \.domains, placeholder: "DOMAIN", check: TenantRule.domain,
                 """
-                The tenant's domains. With acme.example.com, requests for ENDPOINT.acme.example.com go to this tenant's ENDPOINT. An \
+                The tenant's custom domains. With acme.example.com, requests for ENDPOINT.acme.example.com go to this tenant's ENDPOINT. An \
                 x-piko-tenant-id header can name another tenant there only if server.domain is not set.
                 """),
             Setting(

@@ -111,7 +111,7 @@ public struct RulesConfig: Equatable, Sendable {
 
     static let list = SettingList<ServerConfig>(
         "login.providers", \.rules.providers, new: { LoginProvider() }, LoginProvider.settings,
-        "OpenID Connect providers. An agent's --allow-email and --allow-domain use the first one.")
+        "OpenID Connect providers for SSO. An agent's --allow-email and --allow-domain use the first one.")
 
     @Sendable private static func checkHost(_ text: String) -> String? {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
@@ -191,7 +191,7 @@ public struct RulesConfig: Equatable, Sendable {
     /// `readFiles` has put each file's key after the inline ones.
     private var keyWarnings: [ConfigWarning] {
         guard !keyFiles.isEmpty, keys.count > keyFiles.count else { return [] }
-        let message = "is set beside login.key_files and comes first, so new key files end no session; set login.keys to []"
+        let message = "is set beside login.key_files and comes first, so new key files revoke no session; set login.keys to []"
         return [ConfigWarning(key: "login.keys", message: message)]
     }
 

@@ -137,7 +137,7 @@ package struct WayIn: Equatable, Sendable {
         case notHTTP = "not an http endpoint"
         case otherProtocol = "only one of the port and the agent uses UDP"
         case notPassedThrough = "this port passes no TLS through to the tenant"
-        case noAddress = "the address lists admit nobody"
+        case noAddress = "the access lists admit nobody"
         case noKey = "a token is needed, but proxy.auth has no key to check it"
         case noProvider = "the login's provider is not in login.providers"
         case twoProviders = "the endpoint's rules name two providers"

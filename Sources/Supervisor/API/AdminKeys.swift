@@ -65,7 +65,7 @@ struct AdminKeys: OperationSource {
         return [
             Operation("listAdminKeys", .get("admin-keys"), for: .controlSocket, "List the keys.", run: list),
             Operation("createAdminKey", .post(one), for: .controlSocket, audit: "admin_key.create", "Make a key.", run: create),
-            Operation("revokeAdminKey", .delete(one), for: .controlSocket, audit: "admin_key.revoke", "End a key.", run: revoke),
+            Operation("revokeAdminKey", .delete(one), for: .controlSocket, audit: "admin_key.revoke", "Revoke a key.", run: revoke),
         ]
     }
 

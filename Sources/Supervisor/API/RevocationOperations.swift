@@ -39,10 +39,10 @@ struct RevocationOperations: OperationSource {
                 "List the revoked tokens and subjects.", run: list),
             Operation(
                 "revokeToken", .post("revocations"), audit: "token.revoke",
-                "Revoke a token or a subject for good.", run: revoke),
+                "Revoke a token or a subject permanently.", run: revoke),
             Operation(
                 "revokeDevice", .post("devices/{name}/revocation"), audit: "device.revoke", parameters: [Parameter("tenant")],
-                "Lock an enrolled device out for good.", run: revokeDevice),
+                "Lock an enrolled device out permanently.", run: revokeDevice),
         ]
     }
 

@@ -40,13 +40,13 @@ struct TenantOperations: OperationSource {
             Operation("getTenant", .get("tenants/{name}"), "Show a tenant.", run: show),
             Operation(
                 "removeTenant", .delete("tenants/{name}"), audit: "tenant.remove", parameters: [.ifMatch],
-                "Remove a tenant for good. This ends its connections and tokens, and frees its hosts and ports.", run: remove),
+                "Remove a tenant permanently. This disconnects it, revokes its tokens, and frees its hosts and ports.", run: remove),
             Operation(
                 "createToken", .post("tenants/{name}/tokens"), audit: "tenant.token", parameters: [.ifMatch],
                 "Make a token for a tenant's agents, clients or devices.", run: createToken),
             Operation(
                 "replaceTenantKeys", .post("tenants/{name}/new-keys"), audit: "tenant.new-keys", parameters: [.ifMatch],
-                "Replace a tenant's secrets. This ends its agents' and clients' tokens, and closes its connections.", run: replaceKeys),
+                "Replace a tenant's secrets. This revokes its agents' and clients' tokens, and closes its connections.", run: replaceKeys),
             Operation("getUsage", .get("tenants/{name}/usage"), "Total a tenant's usage over all nodes.", run: showUsage),
         ]
             + Operation.withDryRun(

@@ -47,7 +47,7 @@ struct UserOperations: OperationSource {
                 "Change some settings of a user. It needs no new token.", run: change),
             Operation(
                 "revokeUser", .delete("users/{name}"), audit: Self.revoking, parameters: [.ifMatch],
-                "Revoke a user for good. This closes its connections, and frees its hosts and ports.", run: revoke),
+                "Revoke a user permanently. This closes its connections, and frees its hosts and ports.", run: revoke),
             Operation(
                 "createInvite", .post("users/{name}/invites"), audit: Self.inviting, parameters: [.ifMatch],
                 "Make a new invite, and add the user if needed. Lists are added to the user's, and earlier invites stay.",
@@ -196,7 +196,7 @@ struct UserOperations: OperationSource {
 
     private func oldTokenWarning(_ name: String) -> [String]? {
         guard let user = store.user(named: name), let end = tokenEnd(store.status(of: user)) else { return nil }
-        return ["the running shares of \(name) still end at \(end.text), unless \(name) logs in again with this invite"]
+        return ["the running shares of \(name) still expire at \(end.text), unless \(name) logs in again with this invite"]
     }
 
     // MARK: `piko server invite`

@@ -23,7 +23,7 @@ struct ExplainOperation: OperationSource {
         ]
         return [
             Operation(
-                "explain", .get("explain"), parameters: parameters, "Tell who owns an endpoint or a URL, and who gets in.", run: explain)
+                "explain", .get("explain"), parameters: parameters, "Tell who owns an endpoint or a URL, and who has access.", run: explain)
         ]
     }
 
@@ -123,7 +123,7 @@ struct ExplainOperation: OperationSource {
         answer.owner = OwnerFields(of: map.owners.owner(ofEndpoint: name))
         answer.agents = agents(of: name)
         answer.ways = all.map { WayDocument($0) }
-        if answer.agents == 0 { answer.notes.append("No agent is connected. These are the ways in for an HTTP agent.") }
+        if answer.agents == 0 { answer.notes.append("No agent is connected. This is the access with an HTTP agent.") }
         guard let easiest = all.easiest else { return answer }
         answer.way = easiest.address.kind
         add(easiest, of: ways, to: &answer)

@@ -81,7 +81,7 @@ final class RecordsReport {
         if let failure = store.log.failure { add("disk", .critical, "cannot store records: \(failure)") }
         if let failure = store.keyring.failure { add("key", .critical, "cannot use the records key: \(failure)") }
         if let advice = keyAdvice, store.isInUse {
-            add("no key", .warning, "only the gossip key, which workers also hold, protects the cluster's records; \(advice)")
+            add("no key", .warning, "only the cluster key, which workers also hold, protects the cluster's records; \(advice)")
         }
         let isPulling = store.replica.peers.contains { !$0.wasPulled && $0.failure == nil }
         if store.standing.lacksFirstCopy, calls.cluster()?.join.holdsReadiness == false, !isPulling {
@@ -90,7 +90,7 @@ final class RecordsReport {
         if store.progress == .isolated {
             var advice = "check cluster.join"
             if !formerPeers.addresses.isEmpty { advice = "if it is the only node now, remove \(formerPeers.path)" }
-            if !store.standing.unreachable.isEmpty { advice = "if the others are gone for good, use piko nodes remove" }
+            if !store.standing.unreachable.isEmpty { advice = "if the others are permanently gone, use piko nodes remove" }
             add("isolated", .warning, "this node got no other node's records, so it may lack recent changes and revocations; \(advice)")
         }
         if map.count >= map.limits.recordsMax / 10 * 9 || map.bytes >= map.limits.bytesMax / 10 * 9 {

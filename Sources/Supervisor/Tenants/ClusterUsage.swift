@@ -47,7 +47,7 @@ struct ClusterUsage: OperationSource {
 
     private func refusal(_ failures: [String: CallFailure] = [:]) -> Refusal? {
         var reasons = failures.mapValues(\.description)
-        for node in roster.ids(.unreachable) { reasons[node] = "it is unreachable (if it is gone for good, use piko nodes remove)" }
+        for node in roster.ids(.unreachable) { reasons[node] = "it is unreachable (if it is permanently gone, use piko nodes remove)" }
         let records = parts.records
         if records.standing.lacksFirstCopy { reasons[records.nodeID] = "it has not reached its cluster yet" }
         if records.progress == .isolated, reasons.isEmpty {

@@ -26,11 +26,11 @@ package enum Splicing {
     package var reason: String {
         switch self {
         case .withoutTLS: "the tunnel has no TLS"
-        case .zeroCopy: "zero_copy takes streams out of TLS, if their public port ends no TLS and has no address list"
+        case .zeroCopy: "zero_copy takes streams out of TLS, if their public port does not terminate TLS and has no access list"
         case .session: "the mux transport frames every byte"
         case .encrypted: "the tunnel's TLS encrypts every byte"
-        case .unsupported: "a proxy in front of the server ends TLS, or the server is older than 0.5.0"
-        case .addressList: "the endpoint or its tenant has an address list"
+        case .unsupported: "a proxy in front of the server terminates TLS, or the server is older than 0.5.0"
+        case .addressList: "the endpoint or its tenant has an access list"
         }
     }
 }

@@ -38,7 +38,7 @@ struct AdminHostGate {
     func key(_ head: borrowing Head, _ bytes: Span<UInt8>, for route: AdminRoute?) throws(HTTPError) -> String? {
         if route?.isStatic == true { return nil }
         guard let key = APIAccess.key(head, bytes) else {
-            throw HTTPError(status: 401, reason: "this host needs an admin key; run piko server page, or piko server admin-key NAME")
+            throw HTTPError(status: 401, reason: "this host needs an admin key; run piko server ui, or piko server admin-key NAME")
         }
         guard let keys else { throw HTTPError(status: 503, reason: "the node is catching up with the cluster; try again") }
         guard keys.contains(digest: Hex.encode(SHA256.hash(key))) else {
@@ -46,7 +46,7 @@ struct AdminHostGate {
         }
         if APIAccess.isFromOtherSite(head, bytes) { throw HTTPError(status: 403, reason: "a page of another site can't use this host") }
         guard let route, Self.serves(route) else {
-            throw HTTPError(status: 404, reason: "this host serves only the web page and /api/v1; use the admin port")
+            throw HTTPError(status: 404, reason: "this host serves only the web UI and /api/v1; use the admin port")
         }
         return key
     }

@@ -230,7 +230,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     private func carry(_ service: StreamConnection.End) {
         guard !hasLeftTLS || mayLeaveTLS else {
             service.channel.abort()
-            return fail(HTTPError(status: 403, reason: "an address list came while the stream left TLS", cause: .disconnected))
+            return fail(HTTPError(status: 403, reason: "an access list now applies to this zero-copy stream", cause: .disconnected))
         }
         summary.status = 101
         let stream = StreamConnection(port, request, router)

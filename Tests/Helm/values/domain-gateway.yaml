@@ -1,4 +1,4 @@
-# A public server behind a Gateway that ends TLS.
+# A public server behind a Gateway that terminates TLS.
 domain: tunnels.example.org
 gateway:
   grpc: true

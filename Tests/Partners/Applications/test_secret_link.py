@@ -64,5 +64,5 @@ def test_a_secret_link_works_until_its_end(chromium, clusters, provider, program
     )
     assert 0 <= closed - link["end"] < 2 * SLOW
     shows(site + "later", "This site is private")
-    shows(link["url"], "has ended")
+    shows(link["url"], "has expired")
     assert link["key"] not in agent.log + again.log + entry.log + holder.log

@@ -117,7 +117,7 @@ class Reader:
         self.expect("a stranger who names the office's address", page("ada-wiki").sending({"X-Forwarded-For": OFFICE}), 403)
         self.expect("the office at the wiki", page("ada-wiki").coming_from(OFFICE), 200)
 
-        key = server.run(guide.block("server page")).partition("#key=")[2]
+        key = server.run(guide.block("server ui")).partition("#key=")[2]
         forwarding = self.ada.start(guide.block("ssh -N"), ready="")
         access = "curl -fsS localhost:8002/api/v1/access"
         self.ada.await_output(access, "may_change")

@@ -115,7 +115,7 @@ def expect_no_problem(cluster, when):
 
 
 def open_page():
-    link, key = re.search(r"(http://\S+)/ui/#key=(\S+)", run(f"{POD} server page")).groups()
+    link, key = re.search(r"(http://\S+)/ui/#key=(\S+)", run(f"{POD} server ui")).groups()
     run(f"{POD} users invite bob")
     with running("kubectl port-forward -n piko piko-0 8002"):
         curl = "curl -s --noproxy * --max-time 10"

@@ -20,7 +20,7 @@ from support.tokens import SECRET
 # They match only the endpoints of this file, so the model need not know their rules.
 PATTERNS = ["*-login", "*-login", "*-tls", "*-udp"]
 FLAGS = ["--allow-domain=example.com", "--require-token", f"--allow-ip={OFFICE}", f"--allow-ip={OFFICE},{STREET}"]
-WIDENING = ("Now open to anyone", "Now admit more visitors")
+WIDENING = ("Now public", "Now admit more visitors")
 REPORTING = re.compile(r"(at \S+ )?(apply \{|piko rules |(PUT|PATCH) tenants/)")
 
 

@@ -1,7 +1,7 @@
 # Values of the Piko chart. Every value is here, with its default; values.schema.json refuses others.
 
 # -- Makes this a public server for invited users and tenants, like piko server --domain. Agents connect to this name, and endpoints get
-# the names below it. It needs acme.acceptTerms, tls.proxy.secretName, or an ingress.proxy or gateway.proxy that ends TLS.
+# the names below it. It needs acme.acceptTerms, tls.proxy.secretName, or an ingress.proxy or gateway.proxy that terminates TLS.
 domain: ""
 
 acme:
@@ -185,9 +185,9 @@ auth:
 
 service:
   proxy:
-    # -- ClusterIP, NodePort or LoadBalancer. Empty: LoadBalancer if the pods end TLS for domain, and otherwise ClusterIP.
+    # -- ClusterIP, NodePort or LoadBalancer. Empty: LoadBalancer if the pods terminate TLS for domain, and otherwise ClusterIP.
     type: ""
-    # -- The port of the Service. null: 443 if the pods end TLS for domain, and otherwise 8000.
+    # -- The port of the Service. null: 443 if the pods terminate TLS for domain, and otherwise 8000.
     port: null
     # -- The port on every machine, with NodePort and LoadBalancer. Empty: Kubernetes chooses.
     nodePort: null

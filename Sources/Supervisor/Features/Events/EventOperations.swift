@@ -36,7 +36,7 @@ struct EventOperations: OperationSource {
             Operation(
                 "listEvents", .get("events"), parameters: ListQuery.parameters().filter { $0.field.name != "search" } + filters,
                 "List the last 30 days of outages and problems. With an admin key, also changes.", run: list),
-            Operation("testWebhook", .post("events/test"), for: .admin, "Send a trial message to events.url.", run: sender.test),
+            Operation("testWebhook", .post("events/test"), for: .admin, "Send a test message to events.url.", run: sender.test),
         ]
     }
 

@@ -159,7 +159,7 @@ final class TokenList: NodeFeature, OperationSource {
         let usable = tokens(matching: Revocation(.subject, name)).filter { $0.state?.isUsable == true }
         if usable.isEmpty { return nil }
         var lines = usable.prefix(Self.problemsMax).map {
-            "\($0.tenant)'s \($0.phrase) stays valid; to end it, run piko tenants revoke \($0.tenant) --jti \($0.id)"
+            "\($0.tenant)'s \($0.phrase) stays valid; to revoke it, run piko tenants revoke \($0.tenant) --jti \($0.id)"
         }
         if usable.count > lines.count { lines.append("\(usable.count - lines.count) more tokens of tenants have the holder \(name)") }
         return lines

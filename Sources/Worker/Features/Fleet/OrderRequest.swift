@@ -31,7 +31,7 @@ struct OrderRequest {
             guard node == nil, parts.count == 2, let time = UInt64(String(decoding: parts[0], as: UTF8.self)),
                 max(time, now) - min(time, now) <= Self.forwardedLife, let code = DeviceProof.decode(parts[1]),
                 port.hopProof.isValid(code, for: Self.signed(text, node: port.nodeID, time: time))
-            else { throw HTTPError(status: 403, reason: "the forwarded order is not valid; check the nodes' clocks and gossip keys") }
+            else { throw HTTPError(status: 403, reason: "the forwarded order is not valid; check the nodes' clocks and cluster keys") }
         } else {
             let all = port.authentications
             guard let permission = try all.admin.authorise(head, bytes, endpoint: nil, all), permission.managesFleet else {

@@ -39,7 +39,7 @@ enum LoginPage {
     static func formNotSent(from url: String) -> OwnAnswer {
         page(
             401, .loginRequired, "Your form was not sent",
-            "You are not logged in, or your session has ended. To keep your entries, open the link in a new tab and then reload this page.",
+            "You are not logged in, or your session has expired. To keep your entries, open the link in a new tab and then reload this page.",
             .link("Log in", to: url))
     }
 

@@ -110,13 +110,13 @@
 {{- range $key, $value := get $values.tls $port }}{{ $_ := set $unused (printf "tls.%s.%s" $port $key) $value }}{{ end }}
 {{- end }}
 {{- range $key, $value := $unused }}
-{{- if $value }}{{ fail (printf "%s does not work with domain behind an Ingress or a Gateway, which ends TLS: remove it" $key) }}{{ end }}
+{{- if $value }}{{ fail (printf "%s does not work with domain behind an Ingress or a Gateway, which terminates TLS: remove it" $key) }}{{ end }}
 {{- end }}
 {{- if not $config.trusted_proxies }}
 {{- fail "server.config.trusted_proxies is needed with domain behind an Ingress or a Gateway: list its addresses, such as the pods' range" }}
 {{- end }}
 {{- if and $values.gateway.upstream.enabled (ne $values.gateway.upstream.kind "HTTPRoute") }}
-{{- fail "gateway.upstream.kind must be HTTPRoute with domain, because the Gateway ends TLS for agents too" }}
+{{- fail "gateway.upstream.kind must be HTTPRoute with domain, because the Gateway terminates TLS for agents too" }}
 {{- end }}
 {{- if and (has $values.service.proxy.type (list "NodePort" "LoadBalancer")) (not $values.server.ports) }}
 {{- fail "service.proxy.type publishes only server.ports with domain behind an Ingress or a Gateway, and there are none: remove it" }}
@@ -190,6 +190,6 @@ Invite a user:
 
 Get a link to the admin page, and make it work on this machine:
 
-  {{ $kubectl }} exec {{ $name }}-0 -- piko server page
+  {{ $kubectl }} exec {{ $name }}-0 -- piko server ui
   {{ $kubectl }} port-forward {{ $name }}-0 {{ .Values.server.adminPort }}
 {{- end }}

@@ -27,7 +27,7 @@ enum WebhookMessage {
         let title = totals.map { "\($0.count) \($0.word)" }.joined(separator: ", ")
         let place = domain.isEmpty ? "" : " (\(domain))"
         let summary = "Piko: \(title)\(place)\n```\n\(lines.joined(separator: "\n"))\n```"
-        let text = kind == .test ? "Piko: this is a trial message\(place)." : summary
+        let text = kind == .test ? "Piko: this is a test message\(place)." : summary
         let data = JSONValue(fields: [
             "count": count.json, "counts": .object(totals.map { JSONMember($0.word, $0.count.json) }), "events": events.json,
         ])

@@ -78,7 +78,7 @@ final class WebhookSender {
         guard config.isEnabled else {
             throw Refusal(.conflict, "no webhook is set; set events.url and events.secret with piko server apply")
         }
-        guard !exchange(&isTesting, with: true) else { throw Refusal(.busy, "another trial message is on its way; try again") }
+        guard !exchange(&isTesting, with: true) else { throw Refusal(.busy, "another test message is on its way; try again") }
         var answer = TrialMessage()
         answer.id = "msg_" + String(Random.number(), radix: 16)
         if let warning = config.warningAboutUsers(domain: outbox.domain) { answer.warnings = [warning] }
