@@ -16,6 +16,10 @@ from .systems import Bench
 
 # The supervisor polls its workers every 2 s and every 5 s. A count lasts whole periods of both, so that they can be subtracted.
 PERIOD_SECONDS = 10
+# These accept connections, pass them on, and handle the workers' messages. Housekeeping would hide the cost of a small load.
+HANDLERS = (r"13AcceptingPort\w+C8accepted\w+F", "20ConnectionDispatcherC3runyyF", r"10WorkerLinkC7message\w+ztF")
+IN_HANDLERS = rf"\ncfn=\$s14PikoSupervisor(?:{'|'.join(HANDLERS)})\ncalls=.*\n\S+ (\d+)"
+IN_TOTAL = r"\nsummary: (\d+)"
 
 
 class Work(NamedTuple):
@@ -60,19 +64,19 @@ class CountedNode(Deployment):
             raise Failure(f"piko server upgrade: {done.stderr}\n{self.server.tail()}")
         self.server.wait_for("the last worker of an old generation has ended", timeout=START_SECONDS)
 
-    def take_work(self) -> Work:
+    def take_work(self, instructions: str = IN_HANDLERS) -> Work:
         """The work since the last call, or since an upgrade."""
         callgrind.command(self.server.pid, "dump")
         [path] = callgrind.profiles(self.bench.folder, self.server.pid)
         self.last_profile = path.read_text()
         path.unlink()
         sends = re.findall(r"\ncfn=cio_message_send\ncalls=(\d+)", self.last_profile)
-        # Periodic housekeeping would hide the cost of a small load.
-        timers = re.findall(r"\ncfn=\S+CallbackTimerC5fired\S+\ncalls=.*\n\S+ (\d+)", self.last_profile)
-        total = int(re.findall(r"\nsummary: (\d+)", self.last_profile)[0])
-        return Work(sum(map(int, sends)), total - sum(map(int, timers)))
+        costs = re.findall(instructions, self.last_profile)
+        return Work(sum(map(int, sends)), sum(map(int, costs)))
 
     def measure_idle(self) -> None:
+        # The first poll does work that is done only once.
+        time.sleep(PERIOD_SECONDS / 2)
         self.take_work()
         began = time.monotonic()
         time.sleep(PERIOD_SECONDS)
@@ -88,4 +92,6 @@ class CountedNode(Deployment):
         time.sleep(-(time.monotonic() - began) % PERIOD_SECONDS)
         total = self.take_work()
         seconds = time.monotonic() - began
+        if not all(re.search(handler, self.last_profile) for handler in HANDLERS):
+            raise Failure("the profile lacks a function of HANDLERS; use a build with symbols, or update that list")
         return Work(total.messages - self.idle.messages * seconds, total.instructions - self.idle.instructions * seconds)
