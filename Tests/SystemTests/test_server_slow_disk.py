@@ -212,6 +212,8 @@ def test_a_hung_path_holds_up_nothing_else(disk, joined, share, tenants, tmp_pat
     node = cluster.nodes[0]
     ada = node.invite("ada", "--host", SHOP)
     agent = share(node, ada, "ada", "--host", SHOP)
+    # The new revocation may be imported while other looks at the folder are still returning.
+    node.server.expected_errors += ["cannot store records"] * (hung == "state")
     path = {"state": node.state, "certificate": cluster.folder / "wildcard", "tenants": tenants}[hung]
     effects = {"state": "the list of revoked tokens has changed", "certificate": "certificates read again", "tenants": "tenants updated"}
     with contextlib.closing(manager), disk.hung(path):
