@@ -461,7 +461,7 @@ def test_stalled_transfers_stay_within_the_budget(start, share, real_agent, demo
 
 
 @pytest.mark.skipif(HEAVY > 1, reason="sanitizers keep freed memory")
-@both_transports
+@pytest.mark.parametrize("transport", ["mux", pytest.param("direct", marks=pytest.mark.soak)])
 @pytest.mark.parametrize("target", [PHOTO, "/slow/600000"])
 def test_a_crowd_of_browsers_stays_within_the_limit(start, share, target, stack):
     """Their requests alone would exceed it."""
