@@ -70,8 +70,11 @@ final class DiskQueue {
     }
 
     /// For work without a result. It never waits, so no other job's result arrives during the call.
-    func add(at path: String, _ work: @escaping @Sendable () -> Void) {
-        jobs.append(Job(at: path, { _ in work() }, { _ in }))
+    func add(at path: String, _ work: @escaping @Sendable () -> Void) { begin(at: path, work, then: { _ in }) }
+
+    /// Like `run`, but it never waits.
+    func begin<Value: Sendable>(at path: String, _ work: @escaping @Sendable () -> Value, then done: @escaping (Value) -> Void) {
+        jobs.append(Job(at: path, { _ in work() }, done))
         advance()
     }
 

@@ -17,7 +17,6 @@ final class RecordLog {
         var marking: Result<Void, SystemError>?
     }
 
-    private typealias Job = BackgroundJob<Result<Saved, SystemError>>
     typealias Completion = (_ failure: String?) -> Void
 
     /// Called when `areRulesLost` has changed.
@@ -46,7 +45,7 @@ final class RecordLog {
     private(set) var failure: String?
     /// A file that can't be read, and so must not be replaced.
     private(set) var isUnreadable = false
-    private var running: (job: Job, waiting: [Completion])?
+    private let writes: DiskQueue
     /// During a rewrite: the frames that the new file still needs.
     private var tail: [UInt8]?
     private var waiting: [Completion] = []
@@ -69,6 +68,7 @@ final class RecordLog {
         self.folder = folder
         self.replica = replica
         polls = DiskQueue(folder.disk)
+        writes = DiskQueue(folder.disk)
     }
 
     var path: String { "\(directory)/\(RecordFile.name)" }
@@ -80,10 +80,7 @@ final class RecordLog {
     func refresh() {
         if let stall = folder.stall, !isStopped { return answerWaiting(stall) }
         let isCurrent = { [self] in expectation?.holds(in: folder.path()) ?? (directory == folder.path()) }
-        if running == nil, !isCurrent() {
-            let survey = RecordSurvey(of: folder.path())
-            take(survey, copyFailure: survey.damagedBytes.flatMap { folder.setAside($0, of: RecordFile.name, Self.damageText) })
-        }
+        if writes.isIdle, !isCurrent() { takeNow(RecordSurvey(of: folder.path())) }
         advance()
     }
 
@@ -91,7 +88,7 @@ final class RecordLog {
     func poll() {
         if !isBehind, !isUnreadable, folder.loop.now - lastFailure >= Self.failureMemory { failure = nil }
         if folder.path().isEmpty { return refresh() }
-        guard running == nil, polls.isIdle, !isStopped else { return }
+        guard writes.isIdle, polls.isIdle, !isStopped else { return }
         isPollOutdated = false
         polls.run(at: folder.path()) { [path = folder.path(), expectation] in
             RecordSurvey(of: path, expecting: expectation)
@@ -118,7 +115,12 @@ final class RecordLog {
     func stop() {
         isStopped = true
         nextRewrite = folder.loop.now
-        finishJob()
+        writes.finishAll()
+        // Polls miss damage that keeps the file's size, and the memory may have the only good copy.
+        if file != nil {
+            let survey = RecordSurvey(of: folder.path())
+            if survey.damagedBytes != nil { takeNow(survey) }
+        }
         advance()
     }
 
@@ -127,6 +129,11 @@ final class RecordLog {
     /// Nil if the file must be read again.
     private var expectation: RecordSurvey.Expectation? {
         isUnreadable ? nil : RecordSurvey.Expectation(directory: directory, file: file, size: size + tornBytes)
+    }
+
+    /// Waits for the copy of a damaged file.
+    private func takeNow(_ survey: RecordSurvey) {
+        take(survey, copyFailure: survey.damagedBytes.flatMap { folder.setAside($0, of: RecordFile.name, Self.damageText) })
     }
 
     /// `copyFailure`: why no copy of a damaged file could be kept.
@@ -220,7 +227,7 @@ final class RecordLog {
     private var needsMark: Bool { mark.needsWrite(hasRules: replica.map.count(of: .rule) > 0) }
 
     private func advance() {
-        guard running == nil else { return }
+        guard writes.isIdle else { return }
         if directory.isEmpty || isUnreadable { return answerWaiting(failure ?? Self.noFolder) }
         if isSubstitute != areRulesLost { isBehind = true }
         let isWasteful = size > 2 * replica.map.bytes + Self.slackBytes && !isStopped
@@ -250,25 +257,25 @@ final class RecordLog {
     /// `work` returns the size of the file that is on disk.
     private func start(_ work: @escaping @Sendable () throws(SystemError) -> Int) {
         let duePath = needsMark ? markPath : nil
-        let job = Job {
+        let served = exchange(&waiting, with: [])
+        isPollOutdated = true
+        writes.begin(at: path) { () -> Result<Saved, SystemError> in
             Result { () throws(SystemError) in
                 var saved = Saved(size: try work())
                 // The mark follows the records, so that a power cut never leaves it alone.
                 if let duePath { saved.marking = Result { () throws(SystemError) in try FileContents.replace(duePath, with: []) } }
                 return saved
             }
+        } then: { [self] in
+            writeEnded($0, served: served)
         }
-        isPollOutdated = true
-        (running, waiting) = ((job, waiting), [])
-        let ended = { [weak self] in if self?.running?.job === job { self?.finishJob() } }
-        if isStopped || (try? job.start(folder.loop, ended: ended)) == nil { finishJob() }
+        if isStopped { writes.finishAll() }
     }
 
-    private func finishJob() {
-        guard let (job, served) = running.take() else { return }
+    private func writeEnded(_ result: Result<Saved, SystemError>, served: [Completion]) {
         let frames = tail.take()
         do throws(SystemError) {
-            let saved = try job.finish().get()
+            let saved = try result.get()
             syncedSize = saved.size
             if let frames {
                 (size, isBehind) = (syncedSize, true)
