@@ -161,6 +161,25 @@ def test_a_running_server_repairs_its_file(site):
     assert site.node.get("pump-a").status == GUARDED and not site.node.server.logged("rules are lost")
 
 
+@pytest.mark.parametrize("way", ["restart", "upgrade"])
+def test_damage_that_keeps_the_size_is_repaired_before_the_program_ends(site, way):
+    node = site.node
+    node.server.expected_errors += ["records", "stored state was lost"]
+    with open(node.state / "records", "r+b") as file:
+        file.write(bytes((node.state / "records").stat().st_size))
+    if way == "upgrade":
+        assert node.run("upgrade").returncode == 0
+    else:
+        assert node.server.stop() == 0 and site.launch()
+    assert [node.get(name).status for name in ("free", "pump-a")] == [NO_AGENT, GUARDED]
+
+
+@pytest.mark.soak
+def test_a_rollback_is_refused_while_a_key_is_zeroed(site):
+    site.restart("clients.key", "zeroed")
+    assert "may admit anyone" in site.node.run("upgrade", "--binary", built(VERSION_0_8_0) / "piko").stderr
+
+
 @pytest.mark.soak
 def test_a_rollback_is_refused_while_the_rules_are_lost(site):
     node, old = site.node, built(VERSION_0_8_0)

@@ -25,6 +25,8 @@ enum Capability: CaseIterable {
     case adminHost
     /// Refuses visitors while records with rules are lost.
     case ruleMark
+    /// Refuses a zeroed key.
+    case secretChecks
 
     /// The first release that has it.
     var release: Release {
@@ -34,7 +36,7 @@ enum Capability: CaseIterable {
         case .members: .v5
         case .access, .events: .v6
         case .eventOptions, .tokenList, .adminHost: .v7
-        case .ruleMark: .v9
+        case .ruleMark, .secretChecks: .v9
         }
     }
 

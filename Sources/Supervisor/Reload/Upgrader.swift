@@ -67,6 +67,7 @@ final class Upgrader {
                     upgradeFailed("version \(version) is too old; a node can go back only to 0.7.0 (docs/upgrading.md)", reply)
                 case .success(let report):
                     if let reason = features.compactMap({ $0.objection(toProgram: report) }).first { return upgradeFailed(reason, reply) }
+                    if let reason = lifecycle.setup.objection(to: TrialReport(json: report)) { return upgradeFailed(reason, reply) }
                     handOver(to: supervisor, worker: worker, report: report, reply)
                 }
             }
