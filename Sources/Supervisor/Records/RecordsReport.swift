@@ -40,11 +40,14 @@ final class RecordsReport {
     }
 
     private var recoverySteps: String {
-        if store.log.isUnreadable { return "check the owner, mode and disk of \(store.log.path); if it stays unusable, move it away" }
+        if store.log.isUnreadable {
+            return "check the owner, mode and disk of \(store.log.path) and its folder; if it stays unusable, move it away"
+        }
+        if store.standing.lacksFirstCopy { return "start a node that has them, or restore a backup (docs/guides/backup.md)" }
         let folder = state.path()
         return """
             start a node that has them; or stop the server, move \(folder) away, and run `piko server restore FILE --server.state-dir \
-            \(folder)`; or add the rules again with piko rules add, and then run `rm \(store.log.markPath)`
+            \(folder)`; or invite your users again, add the rules with piko rules add, and then run `rm \(store.log.markPath)`
             """
     }
 

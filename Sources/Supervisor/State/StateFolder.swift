@@ -192,7 +192,7 @@ final class StateFolder {
             case "agents.key", "clients.key":
                 "was missing and has been created anew, so earlier invites no longer work here (all nodes need the same file)"
             case "revoked.yaml": "was missing and has been created empty, so revoked tokens may work again"
-            case RecordFile.name: "was damaged, so users, revocations and certificates may be missing unless another node has them"
+            case RecordFile.name: "was damaged, so users, rules, revocations and certificates may be missing unless another node has them"
             case StateFormat.leases.name: "was damaged, so other endpoints may claim the hosts and ports that it held"
             case StateFormat.usage.name: "was damaged or came from another run, so its totals are not counted"
             case StateFormat.tenantNames.name: "was damaged or came from another run, so a domain may have changed its tenant"
