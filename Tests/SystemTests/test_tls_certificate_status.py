@@ -144,7 +144,7 @@ def test_a_nodes_certificate_must_suit_a_client(tmp_path, usage, verdict):
     assert ("private CA" in piko("server", "check", *flags).stdout) == (verdict == "fail")
 
 
-@pytest.mark.parametrize(("seed", "count"), [(None, 1), (bytes(32), 3)], ids=["new seed", "seed of 0.3.0"])
+@pytest.mark.parametrize(("seed", "count"), [(None, 1), (bytes(range(1, 33)), 3)], ids=["new seed", "seed of 0.3.0"])
 def test_spellings_of_a_port_share_a_name_unless_users_have_them_already(node, program, tmp_path, seed, count):
     if seed:
         (tmp_path / "piko").mkdir()
