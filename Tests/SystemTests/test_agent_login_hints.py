@@ -44,9 +44,9 @@ def test_a_file_without_a_server_names_the_profile(laptop, tmp_path):
     # A silent proxy keeps the agent away from whatever listens on this machine's port 8001.
     with socket.create_server(("127.0.0.1", 0)) as proxy:
         agent = laptop.start(*start, "--connect.proxy-url", f"http://127.0.0.1:{proxy.getsockname()[1]}")
-        assert "--profile default" in agent.wait_log("your login is not used")["hint"]
+        assert "--profile default" in agent.wait_log("the agent does not use your login")["hint"]
         assert agent.stop() == 0
-    assert not laptop.share(*start, "--profile", "default").logged("your login is not used")
+    assert not laptop.share(*start, "--profile", "default").logged("the agent does not use your login")
 
 
 @abilities.USER_NAMESPACES.needed

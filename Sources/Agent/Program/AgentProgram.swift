@@ -100,7 +100,7 @@ final class AgentProgram {
             }
         }
         if let hint = UnusedLogin.hint(source.invocation, config, environment: ProgramEnvironment.variables) {
-            context.logger.warn(.main, "your login is not used") { $0.field("hint", hint) }
+            context.logger.warn(.main, "the agent does not use your login") { $0.field("hint", hint) }
         }
         context.announce(credentials.routes)
         fleet = try FleetAgent(context, config)
@@ -214,6 +214,8 @@ final class AgentProgram {
 
     /// Unlike `piko http`, `agent start` uses a login only when it is asked to.
     private func suggestLogin() {
+        // Otherwise the start has already said so.
+        guard UnusedLogin.hint(source.invocation, config, environment: ProgramEnvironment.variables) == nil else { return }
         guard source.invocation.command == .agentStart, source.invocation.profile == nil else { return }
         guard config.connect.token == TokenConfig(), !fleet.enrols else { return }
         guard (try? Login.find(nil, environment: ProgramEnvironment.variables)) != nil else { return }

@@ -109,7 +109,7 @@ extension Listing {
 
     private static let usage = Listing(
         ["tenant", "requests_per_second", "requests", "errors", "bytes_in", "bytes_out", ListingField("tunnel_seconds", "Tunnel time")],
-        ifEmpty: "No tenant has any usage yet. Add a tenant with: piko tenants put NAME")
+        ifEmpty: "No tenant has any usage yet. If you have none, run: piko tenants put NAME")
 
     private static let routes = Listing(
         ["name", "endpoint", "tenant", "type", "state", "held_until", ListingField("age_seconds", "Age")],

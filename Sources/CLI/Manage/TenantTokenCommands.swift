@@ -22,7 +22,7 @@ enum TenantTokenCommands {
 
     static let newKeys = ManageCommand.spec(
         "new-keys", "Replace a tenant's secrets after a theft.",
-        "Ends all tokens of its agents and clients, and closes its connections. Its other settings and its enrolled devices stay.",
+        "Revokes all tokens of its agents and clients, and closes its connections. Its other settings and its enrolled devices stay.",
         arguments: tenant,
         flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that this revokes its tokens.")],
         ExampleSpec("piko tenants new-keys acme --yes", "If you don't know which token was stolen:"))

@@ -46,12 +46,12 @@ enum UserCommands {
                 ExampleSpec("piko users resume ada", "Let ada back in:")),
             ManageCommand.spec(
                 "reset", "Replace all of a user's credentials.",
-                "Ends its invites, closes its connections, and prints a new piko login command. Its grants, claims and guards stay.",
+                "Revokes its invites, closes its connections, and prints a new piko login command. Its grants, claims and guards stay.",
                 arguments: user, flags: [ManageCommand.expires("invite", "8760h")], output: InviteLine.flag,
                 ExampleSpec("piko users reset ada", "After her laptop was stolen:")),
             ManageCommand.spec(
                 "revoke", "Revoke a user's access permanently.",
-                "Ends its invites, closes its connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
+                "Revokes its invites, closes its connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
                 arguments: user, ExampleSpec("piko users revoke ada", "Revoke ada:")),
         ])
 

@@ -54,7 +54,7 @@ struct UserOperations: OperationSource {
                 run: afterFiles(invite)),
             Operation(
                 "resetUser", .post("users/{name}/reset"), audit: "user.reset", parameters: [.ifMatch],
-                "End all of a user's invites, and make a new one. Grants, claims and guards stay.", run: afterFiles(reset)),
+                "Revoke all of a user's invites, and make a new one. Grants, claims and guards stay.", run: afterFiles(reset)),
             Operation(command: "invite", audit: Self.inviting, run: serveLocalCommand),
         ]
     }
