@@ -146,7 +146,9 @@ import Testing
         #expect(config.tolerated.isEmpty)
         // What differs from our defaults is in the file.
         #expect(
-            ServerConfig.differences(config, ServerConfig()) == ["proxy.http.read_timeout", "proxy.http.write_timeout", "proxy.timeout"])
+            ServerConfig.differences(config, ServerConfig()).sorted() == [
+                "cluster.gossip.max_packet_size", "proxy.http.read_timeout", "proxy.http.write_timeout", "proxy.timeout",
+            ])
     }
 
     @Test func anAgentsDefaultsAreTaken() throws {

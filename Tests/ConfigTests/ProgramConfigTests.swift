@@ -180,7 +180,7 @@ func refusal<Value: Configuration>(
                 bind_addr: :4
                 advertise_addr: "[::1]"
                 interval: 200ms
-                max_packet_size: 1200
+                max_packet_size: 1300
                 secret_keys: [0123456789abcdef, "another key, a long one"]
                 secret_key_files: [key-file]
             acme:
@@ -297,7 +297,7 @@ func refusal<Value: Configuration>(
         expected.cluster.gossip.bindAddress = BindAddress(host: "", port: 4)
         expected.cluster.gossip.advertiseAddress = AdvertiseAddress(host: "::1")
         expected.cluster.gossip.interval = .milliseconds(200)
-        expected.cluster.gossip.packetBytesMax = 1_200
+        expected.cluster.gossip.packetBytesMax = 1_300
         expected.cluster.gossip.secretKeys = ["0123456789abcdef", "another key, a long one"]
         expected.cluster.gossip.secretKeyFiles = ["key-file"]
         expected.proxy.auth = auth("abcdefgh")
