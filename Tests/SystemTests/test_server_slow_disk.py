@@ -320,3 +320,13 @@ def test_changed_files_take_effect_in_time_on_a_slow_disk(disk, joined, tenants)
             started = time.monotonic()
             node.server.wait_log(effect)
             assert time.monotonic() - started < seconds + SLOW, effect
+
+
+def test_a_hung_sync_of_the_records_is_named(disk, joined):
+    (node,) = joined(1).nodes
+    with ThreadPoolExecutor() as pool, disk.hung("syncs"):
+        pool.submit(piko, "rules", "add", "web", "--require-token", *node.control)
+        wait_for_problem(node, node.state / "records")
+        assert node.get("other").status == 502
+    wait_until(lambda: not hung_paths(node), DEADLINE, lambda: hung_paths(node), 0.3)
+    assert node.get("web").status == 401

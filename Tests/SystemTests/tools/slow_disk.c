@@ -1,5 +1,6 @@
 /* A preloaded disk whose faults a test switches with two symbolic links.
- * While $PIKO_TEST_SLOW exists, each sync takes a second. Calls on paths that start with the target of $PIKO_TEST_HUNG wait. */
+ * While $PIKO_TEST_SLOW exists, each sync takes a second. Calls on paths that start with the target of $PIKO_TEST_HUNG wait.
+ * If that target is "syncs", all syncs wait. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdlib.h>
@@ -21,6 +22,7 @@ static void wait_while_hung(const char *path) {
 static void wait_if_slow(void) {
     const char *link = getenv("PIKO_TEST_SLOW");
     char target;
+    wait_while_hung("syncs");
     if (link != NULL && readlink(link, &target, 1) > 0) sleep(1);
 }
 
