@@ -59,6 +59,7 @@ enum ControlCommand {
         _ command: String, _ config: ServerConfig, _ members: [JSONMember] = [], within time: Duration
     ) throws(CommandFailure) -> (answer: JSONValue, peer: ServerUser?) {
         var failures: [String] = []
+        var advice = #"Start one with "piko server", or name its socket with --server.control-socket."#
         for path in paths(config, ProgramEnvironment.variables) {
             let questioner = try Questioner(within: time)
             let answer: (bytes: [UInt8], peer: ServerUser?)
@@ -66,6 +67,7 @@ enum ControlCommand {
                 answer = try questioner.call(line(command, members), at: path)
             } catch {
                 failures.append("\(path): \(error)")
+                if error.code == ETIMEDOUT { advice = "A change may still take effect. Look for a slow disk with piko server status problems." }
                 continue
             }
             do throws(CommandFailure) {
@@ -77,7 +79,7 @@ enum ControlCommand {
         throw CommandFailure(
             """
             piko: no answer from a server on this machine: \(failures.joined(separator: "; "))
-            Start one with "piko server", or name its socket with --server.control-socket.
+            \(advice)
             """)
     }
 
