@@ -30,10 +30,11 @@ import Testing
     @Test func downloadsStopOnlyIfMemoryIsReallyShort() {
         let rows: [(used: Int, reserved: Int, surplus: Int, places: Int?, isShortage: Bool)] = [
             (0, 250, 0, nil, false),
-            (0, 260, 0, 12, false),
+            (0, 260, 0, 2, false),
             (250, 5_000, 0, 2, false),
-            (400, 150, 124, 12, false),
-            (400, 151, 0, 2, false),
+            (400, 124, 124, 12, false),
+            (400, 125, 0, 2, false),
+            (600, 51, 0, 2, false),
             (400, 0, 125, 2, true),
             (710, 0, 0, 2, true),
             (260, 540, 0, 2, false),

@@ -17,7 +17,7 @@ struct MemoryOutlook {
         guard expected.nodeHasReached(.wait) else { return nil }
         if isClosed { return 0 }
         // A page's scripts earn places that its photos then take. So those places must leave room for everybody's base places.
-        if hasFullSurplus || pessimistic.nodeHasReached(.cutStalled) { return Self.basePlaces }
+        if hasFullSurplus || isInBurst || pessimistic.nodeHasReached(.cutStalled) { return Self.basePlaces }
         return Self.basePlaces + earned
     }
 
@@ -32,7 +32,10 @@ struct MemoryOutlook {
 
     /// Reservations alone stop nobody, because a slow service may send only small responses.
     private var isClosed: Bool { level.hasReached(.wait) && expected.hasReached(.refuseHolders) }
-    private var hasFullSurplus: Bool { surplus >= level.share(at: .wait) / 2 }
+    /// A busy worker receives late, so the surplus alone would show a crowd's photos only when too many have started.
+    private var isInBurst: Bool { (reserved + reservedByOthers) / level.workers >= surplusMax }
+    private var surplusMax: Int { level.share(at: .wait) / 2 }
+    private var hasFullSurplus: Bool { surplus >= surplusMax }
 
     private var expected: MemoryLevel { level.adding(reserved, others: reservedByOthers) }
     /// With its sockets and spare buffer space, a download can take twice its reservation.
