@@ -41,6 +41,8 @@ final class PeerNode {
     fileprivate var streamDials: [UInt64: (share: LinkShare, waiting: WaitingRequests)] = [:]
     /// Whether its last connection did not become a link, because it runs an older version.
     fileprivate var refusesLinks = false
+    /// Such a node is probed in the background, so that no visitor waits to find out whether its path is back.
+    fileprivate var lastDialFailed = false
     fileprivate var waiting = WaitingRequests()
     fileprivate let freeLinkQueue: FreeLinkQueue
     fileprivate var reserve = ConnectionReserve()
@@ -66,7 +68,7 @@ final class PeerNode {
 
     /// The lower, the sooner it is chosen.
     fileprivate func rank(_ now: Instant) -> Int {
-        if status == .unreachable || now < doubtedUntil { return 2 }
+        if status == .unreachable || lastDialFailed || now < doubtedUntil { return 2 }
         if let dialingSince, now - dialingSince >= NodeTable.doubtTime { return 2 }
         if let lostAt, now - lostAt < NodeTable.flapTime { return 1 }
         return status == .draining ? 1 : 0
@@ -145,7 +147,7 @@ final class NodeTable {
         self.tls = tls
         self.supervisor = supervisor
         links = NodeLinks(loop, tls: tls, telemetry: telemetry)
-        watch = CallbackTimer(loop) { [unowned self] in dropLateDials() }
+        watch = CallbackTimer(loop) { [unowned self] in reviewDials() }
         configure(config)
     }
 
@@ -184,6 +186,7 @@ final class NodeTable {
             let wasThere = node.status
             if node.address != address {
                 node.address = address
+                node.lastDialFailed = false
                 node.doubtedUntil = Instant(nanoseconds: 0)
                 node.dialingSince = node.dialing == 0 ? nil : loop.now
                 leave(node)
@@ -218,7 +221,9 @@ final class NodeTable {
 
     private func changed(_ node: PeerNode) {
         switch node.status {
-        case .active: node.doubtedUntil = Instant(nanoseconds: 0)
+        case .active:
+            node.doubtedUntil = Instant(nanoseconds: 0)
+            node.lastDialFailed = false
         case .draining: leave(node)
         case .unreachable:
             node.lostAt = loop.now
@@ -413,6 +418,7 @@ final class NodeTable {
 
     private func connected(_ request: UInt64, _ channel: Channel) {
         guard let node = dials.removeValue(forKey: request)?.node else { return channel.abort() }
+        node.lastDialFailed = false
         node.dialing -= 1
         node.dialingSince = node.dialing == 0 ? nil : loop.now
         // More requests may wait than could be dialled for at once.
@@ -466,6 +472,7 @@ final class NodeTable {
         if isTLS { node.refusesLinks = false }
         if let reason {
             noteFault(node, reason, isTLS: isTLS)
+            node.lastDialFailed = true
             node.doubtedUntil = loop.now + min(max(Self.doubtTime, (loop.now - since) * Self.doubtFactor), Self.doubtMax)
         }
         guard let taker = takers.removeValue(forKey: request) else { return sendElsewhere(node) }
@@ -479,6 +486,13 @@ final class NodeTable {
         node.freeLinkQueue.giveUp()
     }
 
+    private func reviewDials() {
+        dropLateDials()
+        let cutOff = nodes.values.filter { $0.lastDialFailed && $0.status == .active }
+        for node in cutOff where node.dialing == 0 && loop.now >= node.doubtedUntil { dialOnce(node) }
+        if !dials.isEmpty || !cutOff.isEmpty { watch?.schedule(after: Self.answerTime) }
+    }
+
     private func dropLateDials() {
         for (request, dial) in dials where loop.now - dial.since >= Self.answerTime {
             if handshakes[request] == nil {
@@ -487,7 +501,6 @@ final class NodeTable {
                 dialFailed(request, reason: "no answer to the TLS handshake")
             }
         }
-        if !dials.isEmpty { watch?.schedule(after: Self.answerTime) }
     }
 
     fileprivate func ended(_ connection: NodeUpstream) {
