@@ -3,6 +3,7 @@
 
 import json
 import ssl
+import time
 
 import pytest
 
@@ -132,3 +133,22 @@ def test_a_node_that_is_back_is_not_blamed_for_a_stopped_agent(network, share, i
         if is_forgotten:
             wait_until(lambda: b"node_lost" in first.get("/status/problems").body, 3 * DEADLINE, "the forgotten node", 2, 2)
     wait_until(lambda: "node_unreachable" not in causes(), 2 * DEADLINE, causes, 2, 2)
+
+
+@pytest.mark.soak
+def test_a_cut_stays_a_problem_without_visitors_until_its_repair(network, share):
+    home, entrance = grow(network, 2)
+    share(home, "ada", ["ada"])
+    wait_until(lambda: events_of(entrance, "ada", "online"), DEADLINE, entrance.events, 1, 1)
+    network.firewall(f"-A FORWARD -s {entrance.address} -d {home.address} -p tcp --dport 443 -j REJECT --reject-with tcp-reset")
+    assert visit(network, entrance, "ada") == 502
+
+    def is_listed():
+        return any(row["problem"] == "node_unreachable" for row in entrance.problems() if row["subject"] == f"node {home.id}")
+
+    # A single failure is forgotten after a minute.
+    end = time.monotonic() + 70
+    wait_until(lambda: time.monotonic() > end or not is_listed(), 90, "the end of the watch", 2, 2)
+    assert is_listed()
+    network.firewall("-D FORWARD 1")
+    wait_until(lambda: not is_listed(), 90, entrance.problems, 2, 2)
