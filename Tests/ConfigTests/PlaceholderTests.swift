@@ -61,6 +61,10 @@ import Testing
         #expect(config.tolerated.map(\.closesPort) == [false])
     }
 
+    @Test func anEscapedDollarHidesNoUnsetVariable() {
+        #expect(refusal(ServerConfig.self, "server check \(Self.expand)", server(key: "a$$b$Tr0ng")).contains("has lost a part"))
+    }
+
     @Test func aNegativeDefaultIsExplainedOnlyWhereItIsInvalid() throws {
         let command = "agent check \(Self.expand)"
         for address in ["${PORT:-3000}", "localhost:${PORT:-3000}"] {
@@ -90,6 +94,7 @@ import Testing
         ("${X:}", expand, ""), ("${X:-1}", expand, "-1"), ("${SET:?required}", expand, "-set"), ("pa$word", "", "pa$word"),
         ("a${b}", "", "a${b}"), ("key${X:}", expand, "key"), ("k$$Tr0ng", expand, "k$Tr0ng"), ("$Tr0ng", "", "$Tr0ng"),
         ("$2y$10$N9QO8ULOICKGX2ZMRZOMYE", "", "$2y$10$N9QO8ULOICKGX2ZMRZOMYE"), ("$2y$10$9qo8", expand, "$2y$10$9qo8"),
+        ("$$ECRET1", expand, "$ECRET1"),
     ])
     func intendedValuesPass(key: String, flag: String, secret: String) throws {
         let config = try load(ServerConfig.self, "server check \(flag)", server(key: key) + " # ${X:-a}", environment: ["SET": "-set"])

@@ -34,7 +34,9 @@ package enum EnvironmentExpansion {
             }
             let next = bytes[index + 1]
             if next == UInt8(ascii: "$") {
-                output.append(next)
+                // "$$NAME" is meant as written. "$${NAME}" is a template that was escaped once too often.
+                let startsName = bytes.dropFirst(index + 2).first.map(isNameStart) ?? false
+                if startsName { put([next]) } else { output.append(next) }
                 index += 2
             } else if next == UInt8(ascii: "{") {
                 let end = try closingBrace(bytes, from: index + 2, line: line, file: file.name)
