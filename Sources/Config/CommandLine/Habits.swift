@@ -18,6 +18,7 @@ enum Habits {
         "piko diagnose": "use piko agent diagnose, or piko server diagnose on a server",
         "piko uninstall": "to remove a share, use piko service remove",
         "piko nodes add": "use piko server invite-node",
+        "piko server add": "use piko users invite for a user, or piko server invite-node for a node",
         "piko server start": "piko server starts a server without a further command",
     ]
 

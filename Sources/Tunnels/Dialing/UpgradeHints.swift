@@ -99,6 +99,7 @@ package enum UpgradeHints {
             503...503, ["no healthy upstream"], upstream: notUpstream,
             proxy: "agents serve this endpoint, but health checks say that their services are down"),
         Row(503...503, ["draining", "too many"], proxy: "the server is shutting down or full: connect again in a moment"),
+        Row(503...503, ["rebalancing", "has a tunnel here already", "reached that node first"], "the agent tries another node by itself"),
         Row(502...504, noServer),
         Row(200...299, "this is not a Piko server: check connect.url"),
     ]
