@@ -54,7 +54,8 @@ package enum UpgradeHints {
     }
 
     private static let notUpstream = """
-        this address is for clients; agents connect to the server's current domain, or without one to the upstream port, 8001 by default
+        this address is for clients (port 8000 by default); agents connect to the server's current domain, or without one to the \
+        upstream port, 8001 by default
         """
     private static let agentIsAway =
         "an agent serves this endpoint, but does not answer; its log says why"
