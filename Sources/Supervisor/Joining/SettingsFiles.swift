@@ -39,6 +39,14 @@ struct SettingsFiles: Sendable {
         return shared.stateFiles(as: StoredSettings.sharedName).merging(lackingKeys) { $1 }
     }
 
+    /// A single server's first rule creates shared settings without any value. Their file changes nothing, so it needs no reload.
+    func createIfEmpty(_ shared: SettingsBundle) throws(ConfigError) {
+        guard shared.values.yaml == SettingValues().yaml else { return }
+        guard FileAccess.isMissing("\(folder)/\(StoredSettings.sharedName)") else { return }
+        try check(shared)
+        _ = try FolderChange(writing: shared.stateFiles(as: StoredSettings.sharedName), in: folder)
+    }
+
     /// Removes the copies that no setting names. Returns the node's own keys that differ from `shared`, or nil if they can't be read.
     func tidy(for shared: SettingsBundle) -> [String]? {
         guard let stored = try? read() else { return nil }

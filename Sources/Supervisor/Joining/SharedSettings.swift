@@ -189,6 +189,7 @@ final class SharedSettings: NodeFeature {
             let bundle = try current()
             editor.inspect { [tokenKeys] files in
                 Result { () throws(ConfigError) -> [String: [UInt8]]? in
+                    try files.createIfEmpty(bundle)
                     guard let changes = files.changes(for: bundle, tokenKeys: tokenKeys) else { return nil }
                     try files.check(bundle)
                     return changes
