@@ -144,6 +144,8 @@ final class SharedSettings: NodeFeature {
 
     /// Concurrent writes leave a base that lacks one of them.
     private func repairBase() {
+        // A node with an empty disk would take the new base for its first copy of the records, and serve without rules.
+        guard !parts.records.log.areRulesLost else { return }
         guard parts.records.progress != .catchingUp, recorded?.isBaseCurrent(hasBarrier: hasRules) == false else { return }
         if let changes = try? changes(for: [:]) { parts.records.write(changes, isBestEffort: true) }
     }
