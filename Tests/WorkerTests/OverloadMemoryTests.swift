@@ -83,6 +83,17 @@ import Testing
         }
     }
 
+    @Test func aSlowAPILeavesTheGateSooner() {
+        let rows: [(milliseconds: Int, needed: Int)] = [(999, 100), (1_000, 50), (2_500, 34), (60_000, 34)]
+        for row in rows {
+            var history = ResponseHistory()
+            for count in 1...row.needed {
+                history.note(bytes: 100, serviceTime: .milliseconds(row.milliseconds))
+                #expect(history.isLight == (count == row.needed), "\(row)")
+            }
+        }
+    }
+
     @Test func modestEndpointsKeepGrowingLongest() {
         let rows: [(used: Int, held: Int, growth: MemoryLevel.Growth)] = [
             (250, 0, .everybody), (251, 0, .modestEndpoints), (700, 0, .modestEndpoints), (701, 0, .nobody), (400, 301, .nobody),

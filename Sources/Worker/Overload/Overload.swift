@@ -39,8 +39,9 @@ final class Overload {
         client.load.idleSince = client.context.loop.now
         guard let connection = client.http2?.client else { return }
         let isNoted = exchange(&client.load.isLarge, with: false)
-        if !isNoted, client.summary.firstByte != nil, !client.isDead {
-            connection.gate.history.note(bytes: Int(clamping: client.summary.responseBodyBytes))
+        if !isNoted, let firstByte = client.summary.firstByte, !client.isDead {
+            let serviceTime = firstByte - max(client.summary.started, client.load.resumedAt)
+            connection.gate.history.note(bytes: Int(clamping: client.summary.responseBodyBytes), serviceTime: serviceTime)
         }
         streams.endReservation(of: client)
     }

@@ -20,13 +20,15 @@ struct ResponseHistory {
     var isLight: Bool { score >= Self.lightScore }
 
     /// Takes the size of a finished response, or of a running one that is already large.
-    mutating func note(bytes: Int) {
+    mutating func note(bytes: Int, serviceTime: Duration = .zero) {
         guard bytes < Self.largeBytes else {
             self = ResponseHistory()
             return
         }
         earnedPlaces = min(earnedPlaces + Self.placesPerResponse, Int(UInt16.max))
+        // Static files come quickly. A slow API loses most at the gate, so its responses count up to three times.
+        let weight = serviceTime < .seconds(1) ? 1 : serviceTime < .seconds(2) ? 2 : 3
         // The score has a reserve, so that an occasional medium response changes nothing.
-        score = bytes <= Self.smallBytes ? min(score + 1, Self.lightScore * 5 / 4) : max(score - 2, 0)
+        score = bytes <= Self.smallBytes ? min(score + weight, Self.lightScore * 5 / 4) : max(score - 2, 0)
     }
 }
