@@ -127,4 +127,7 @@ struct TrialReport {
     }
 
     func supports(_ capability: Capability) -> Bool { json[capability.release.flag] == .bool(true) }
+
+    /// Whether the program is older than the previous release. Version 0.8.0 added no flag, so only the number tells 0.7.0 apart.
+    var isTooOld: Bool { !supports(.adminHost) || json["version"]?.string == "0.7.0" }
 }
