@@ -210,6 +210,16 @@ def test_an_api_client_with_some_medium_responses_is_not_held(busy_node, stack):
     assert counted(busy_node, "requests_held") == before > 0
 
 
+def test_a_slow_api_needs_fewer_responses_to_pass_the_gate(busy_node, stack):
+    client = stack.enter_context(browser(busy_node))
+    for _ in range(2):
+        client.request(head(BUSY, "/bytes/100"))
+    wait_started(client, ["/slow/2100"] * 40)
+    before = counted(busy_node, "requests_held")
+    wait_started(client, ["/slow/300"] * 40)
+    assert counted(busy_node, "requests_held") == before > 0
+
+
 def test_waiting_for_a_slow_service_is_no_shortage(busy_node, stack):
     client = stack.enter_context(browser(busy_node))
     # No response ends, so two start each second. A shortage would be reported after 4 s.
