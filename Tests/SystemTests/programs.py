@@ -320,7 +320,7 @@ def certificate_folder():
     """Holds `cert` and `key` for the loopback address. The certificate is its own authority."""
     folder = tempfile.TemporaryDirectory(prefix="piko-certificate-")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=piko",
-                    "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost", "-addext", "keyUsage=digitalSignature,keyCertSign",
+                    "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost,DNS:piko.test", "-addext", "keyUsage=digitalSignature,keyCertSign",
                     "-keyout", "key", "-out", "cert"],
                    cwd=folder.name, check=True, capture_output=True)
     return folder

@@ -94,6 +94,17 @@ def test_agents_and_clients_leave_an_address_that_another_site_has_taken(world, 
     assert is_served()
 
 
+@pytest.mark.parametrize("fault", ["hung node", "another site"])
+def test_a_login_tries_the_next_address(world, fault):
+    near, far = world.add(1, 100)
+    world.dns(near, far)
+    if fault == "another site":
+        near.target = near.node.admin
+    with near.hung() if fault == "hung node" else contextlib.nullcontext():
+        login = world.log_in()
+        assert login.wait(DEADLINE) == 0, login.tail()
+
+
 @pytest.mark.parametrize("kind", ["one address", "dual-stack", "broken IPv6"])
 def test_an_only_server_is_tried_again_after_it_failed(world, kind):
     (site,) = world.add(1)

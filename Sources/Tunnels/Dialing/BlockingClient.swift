@@ -75,14 +75,38 @@ package struct BlockingClient {
     {
         let resolver = Resolver(loop)
         let direct = Dialer(loop: loop, resolver: resolver, host: server.host, port: server.port)
-        var outcome: Result<Channel, DialError>?
-        _ = ChannelDial(
-            proxy.map { Dialer(loop: loop, resolver: resolver, host: $0.proxy.host, port: $0.proxy.port) } ?? direct,
-            tunnel: proxy.map { ProxyTunnel(proxy: $0, target: direct.target) },
-            tls: tls.map { TLSTarget(engine: TLSEngine(loop), context: $0, name: $0.serverName(for: server.host)) },
-            timeout: max(time ?? (deadline - SystemClock.now), .milliseconds(1)), prepare: { _ in }, completion: { outcome = $0 })
+        let dialer = proxy.map { Dialer(loop: loop, resolver: resolver, host: $0.proxy.host, port: $0.proxy.port) } ?? direct
+        let tunnel = proxy.map { ProxyTunnel(proxy: $0, target: direct.target) }
+        let target = tls.map { TLSTarget(engine: TLSEngine(loop), context: $0, name: $0.serverName(for: server.host)) }
+        let end = time.map { SystemClock.now + $0 } ?? deadline
+        var tried: [SocketAddress] = []
+        var firstError: DialError?
         while true {
-            if let outcome { return try outcome.mapError(RequestFailure.dial).get() }
+            let (outcome, peer) = dial(dialer, to: tried.isEmpty ? .any : .nearest(), tunnel: tunnel, tls: target, until: end)
+            switch outcome {
+            case .success(let channel): return channel
+            case .failure(let error):
+                let cause = firstError ?? error
+                firstError = cause
+                // A hung node accepts TCP. The name may have other nodes.
+                guard let peer, !tried.contains(peer) else { throw .dial(cause) }
+                tried.append(peer)
+                direct.sessions.demote(peer, for: .failed, now: loop.now)
+                guard direct.hasAddress(besides: tried), SystemClock.now < end else { throw .dial(cause) }
+            }
+        }
+    }
+
+    /// Also returns the address that accepted TCP.
+    private func dial(_ dialer: Dialer, to choice: AddressChoice, tunnel: ProxyTunnel?, tls: TLSTarget?, until end: Instant)
+        -> (Result<Channel, DialError>, SocketAddress?)
+    {
+        var outcome: Result<Channel, DialError>?
+        let timeout = max(end - SystemClock.now, .milliseconds(1))
+        let dial = ChannelDial(
+            dialer, to: choice, tunnel: tunnel, tls: tls, timeout: timeout, prepare: { _ in }, completion: { outcome = $0 })
+        while true {
+            if let outcome { return (outcome, dial.peer) }
             loop.runTurn(until: SystemClock.now + .seconds(1))
         }
     }

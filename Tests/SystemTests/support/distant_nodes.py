@@ -133,6 +133,10 @@ class DistantNodes:
         tls = ["--connect.tls.root-cas", f"{certificate_folder().name}/cert", "--connect.tls.server-name", "localhost"]
         return self.start(BIN / "piko", *words, "--connect.url", URL, *tls)
 
+    def log_in(self):
+        words = ["login", URL, "--token", "any", "--ca", f"{certificate_folder().name}/cert"]
+        return self.start(BIN / "piko", *words, XDG_CONFIG_HOME=str(self.folder))
+
     def agent(self, *names, **connect):
         """Returns once all its listeners are connected."""
         file = self.folder / f"{names[0]}.yaml"
