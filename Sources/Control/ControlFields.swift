@@ -20,6 +20,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case steered = 5
     /// In `agentLeft`: the message only carries this notice about the endpoint's agents.
     case agentNotice = 33
+    /// In `agentLeft`: the message only names a node that the sender could not reach.
+    case failedPath = 35
     /// Never sent. A worker that knows this field takes up to `ControlLimits.settingsMax` settings.
     case manySettings = 8
     /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes. A worker that

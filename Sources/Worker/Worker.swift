@@ -95,6 +95,7 @@ final class Worker {
             drain.check()
         }
         (data.fell, tunnels.fell, connections.fell) = (fell, fell, fell)
+        nodes.tellSiblings = { [unowned self] in siblings.tellPathFailed(to: $0.id) }
         nodes.lost = { [unowned self] in streams.lostNodes.lost($0, isFinal: $1) }
         openPorts(config, quotas, agents, supervisor)
         let settling = CallbackTimer(loop) { [unowned quotas] in quotas.settle() }
@@ -284,6 +285,8 @@ extension Worker: SiblingReceiver {
     }
 
     func take(_ notice: AgentNotice) { streams.receive(notice) }
+
+    func pathFailed(to node: String) { nodes.siblingFailed(toReach: node) }
 
     func sessionTaken(_ handover: UInt64) { retirement.taken(handover) }
 

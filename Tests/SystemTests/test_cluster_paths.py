@@ -15,9 +15,9 @@ from support.own_faults import frozen
 from support.releases import VERSION_0_8_0, built
 
 
-def grow(network, count):
+def grow(network, count, workers=1):
     """The first node records the events."""
-    nodes = [network.machine(f"10.{number + 1}.0") for number in range(count)]
+    nodes = [network.machine(f"10.{number + 1}.0", workers) for number in range(count)]
     for number, node in enumerate(nodes):
         node.start(*(nodes[0].invite() if number else network.first_words), "--cluster.node-id-prefix", f"n{number}-")
     for node in nodes:
@@ -75,6 +75,23 @@ def test_a_cut_from_the_recorder_has_an_event_and_a_problem(network, share):
     assert f"node {entrance.id} can't reach its agent at node {recorder.id}" in event["detail"]
     [text] = [row["text"] for row in third.problems() if (row["subject"], row["problem"]) == (f"node {recorder.id}", "node_unreachable")]
     assert entrance.id in text and "--connect.redundancy 2" in text
+
+
+@pytest.mark.parametrize("has_links", [False, True])
+def test_one_request_shows_a_cut_to_all_workers(network, share, has_links):
+    workers = 4
+    far, entrance = grow(network, 2, workers)
+    share(far, "ada", ["ada"])
+    wait_until(lambda: json.loads(entrance.get(f"/status/cluster/nodes/{far.id}").body).get("endpoints"), DEADLINE, "the route")
+    for _ in range(2 * workers * has_links):
+        visit(network, entrance, "ada")
+    network.firewall(f"-A FORWARD -s {entrance.address} -d {far.address} -p tcp -j DROP")
+    assert visit(network, entrance, "ada") == 502
+
+    def informed():
+        return {line["worker"] for line in entrance.server.logged("cannot connect to another node") if "worker" in line}
+
+    wait_until(lambda: len(informed()) == workers, DEADLINE, entrance.server.tail)
 
 
 def assert_gossip_fits_a_vpn(network, share, near, far):

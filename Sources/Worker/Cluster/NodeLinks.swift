@@ -10,6 +10,8 @@ final class NodeLinks {
     let loop: Loop
     let tls: WorkerTLS
     let telemetry: WorkerTelemetry
+    /// Called after a link to the node was given up, because nothing was acknowledged.
+    var fellSilent: (PeerNode) -> Void = { _ in }
     private var all: [ObjectIdentifier: NodeLink] = [:]
     private var warning = WarningLimit()
 

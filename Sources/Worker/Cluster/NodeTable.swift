@@ -41,8 +41,10 @@ final class PeerNode {
     fileprivate var streamDials: [UInt64: (share: LinkShare, waiting: WaitingRequests)] = [:]
     /// Whether its last connection did not become a link, because it runs an older version.
     fileprivate var refusesLinks = false
-    /// Such a node is probed in the background, so that no visitor waits to find out whether its path is back.
-    fileprivate var lastDialFailed = false
+    /// Its path has failed for some worker. It is probed in the background, so that no visitor waits to find out whether the path is back.
+    fileprivate var needsProbe = false
+    /// When a worker last told its siblings so.
+    fileprivate var failureToldAt: Instant?
     fileprivate var waiting = WaitingRequests()
     fileprivate let freeLinkQueue: FreeLinkQueue
     fileprivate var reserve = ConnectionReserve()
@@ -68,7 +70,7 @@ final class PeerNode {
 
     /// The lower, the sooner it is chosen.
     fileprivate func rank(_ now: Instant) -> Int {
-        if status == .unreachable || lastDialFailed || now < doubtedUntil { return 2 }
+        if status == .unreachable || needsProbe || now < doubtedUntil { return 2 }
         if let dialingSince, now - dialingSince >= NodeTable.doubtTime { return 2 }
         if let lostAt, now - lostAt < NodeTable.flapTime { return 1 }
         return status == .draining ? 1 : 0
@@ -119,6 +121,8 @@ final class NodeTable {
     private var random = TraceNumbers()
     /// Called when a node becomes unreachable, and again with `isFinal` when the cluster forgets it.
     var lost: (PeerNode, _ isFinal: Bool) -> Void = { _, _ in }
+    /// Called when the path to an active node fails. Otherwise each worker would lose a request to find that out.
+    var tellSiblings: (PeerNode) -> Void = { _ in }
 
     /// Connections to one node, in use, idle and wanted.
     static let connectionsMax = 8_192
@@ -148,6 +152,10 @@ final class NodeTable {
         self.supervisor = supervisor
         links = NodeLinks(loop, tls: tls, telemetry: telemetry)
         watch = CallbackTimer(loop) { [unowned self] in reviewDials() }
+        links.fellSilent = { [unowned self] node in
+            shareFailure(of: node)
+            probe(node)
+        }
         configure(config)
     }
 
@@ -186,7 +194,7 @@ final class NodeTable {
             let wasThere = node.status
             if node.address != address {
                 node.address = address
-                node.lastDialFailed = false
+                node.needsProbe = false
                 node.doubtedUntil = Instant(nanoseconds: 0)
                 node.dialingSince = node.dialing == 0 ? nil : loop.now
                 leave(node)
@@ -223,7 +231,7 @@ final class NodeTable {
         switch node.status {
         case .active:
             node.doubtedUntil = Instant(nanoseconds: 0)
-            node.lastDialFailed = false
+            node.needsProbe = false
         case .draining: leave(node)
         case .unreachable:
             node.lostAt = loop.now
@@ -418,7 +426,7 @@ final class NodeTable {
 
     private func connected(_ request: UInt64, _ channel: Channel) {
         guard let node = dials.removeValue(forKey: request)?.node else { return channel.abort() }
-        node.lastDialFailed = false
+        node.needsProbe = false
         node.dialing -= 1
         node.dialingSince = node.dialing == 0 ? nil : loop.now
         // More requests may wait than could be dialled for at once.
@@ -472,7 +480,8 @@ final class NodeTable {
         if isTLS { node.refusesLinks = false }
         if let reason {
             noteFault(node, reason, isTLS: isTLS)
-            node.lastDialFailed = true
+            shareFailure(of: node)
+            node.needsProbe = true
             node.doubtedUntil = loop.now + min(max(Self.doubtTime, (loop.now - since) * Self.doubtFactor), Self.doubtMax)
         }
         guard let taker = takers.removeValue(forKey: request) else { return sendElsewhere(node) }
@@ -488,7 +497,7 @@ final class NodeTable {
 
     private func reviewDials() {
         dropLateDials()
-        let cutOff = nodes.values.filter { $0.lastDialFailed && $0.status == .active }
+        let cutOff = nodes.values.filter { $0.needsProbe && $0.status == .active }
         for node in cutOff where node.dialing == 0 && loop.now >= node.doubtedUntil { dialOnce(node) }
         if !dials.isEmpty || !cutOff.isEmpty { watch?.schedule(after: Self.answerTime) }
     }
@@ -514,6 +523,26 @@ final class NodeTable {
     }
 
     // MARK: Faults
+
+    func siblingFailed(toReach id: String) {
+        guard let node = nodes[id] else { return }
+        node.failureToldAt = loop.now
+        probe(node)
+    }
+
+    private func shareFailure(of node: PeerNode) {
+        guard node.status == .active, !node.needsProbe else { return }
+        if let last = node.failureToldAt, loop.now - last < Self.answerTime { return }
+        node.failureToldAt = loop.now
+        tellSiblings(node)
+    }
+
+    /// Other nodes are preferred until a new connection to this one succeeds.
+    private func probe(_ node: PeerNode) {
+        guard node.status == .active, !node.isGone, !node.needsProbe else { return }
+        node.needsProbe = true
+        if node.dialing == 0 { dialOnce(node) }
+    }
 
     private func noteFault(_ node: PeerNode, _ reason: String, isTLS: Bool) {
         if node.status == .active { node.proxyFault.failed(node.id, .proxy, reason, isTLS: isTLS, at: loop.now, log: telemetry.log) }

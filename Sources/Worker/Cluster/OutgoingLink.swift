@@ -120,7 +120,10 @@ final class OutgoingLink: NodeLink, StreamLink {
     private func checkSilence() {
         if carrier.needsNewKeys { leave() }
         guard let state = carrier.sendState, let mark = carrier.acknowledgedMark else { return }
-        if watch.isSilent(acknowledged: mark, underWay: state.unacknowledged - state.unsent) { return giveUp() }
+        if watch.isSilent(acknowledged: mark, underWay: state.unacknowledged - state.unsent) {
+            giveUp()
+            return links.fellSilent(node)
+        }
         if state.unacknowledged > 0 { noteUse() }
     }
 

@@ -25,6 +25,8 @@ protocol SiblingReceiver: AnyObject {
     /// An agent takes no new streams.
     func agentLeft(_ endpoint: String, _ agent: [UInt8])
     func take(_ notice: AgentNotice)
+    /// A sibling could not reach another node.
+    func pathFailed(to node: String)
     /// A session that went to the sibling is served there, or lost.
     func sessionTaken(_ handover: UInt64)
     /// A sibling sends nothing more.
@@ -221,12 +223,17 @@ final class SiblingTable {
     }
 
     /// Tells every sibling that understands notices.
-    func tellAll(_ notice: AgentNotice) {
+    func tellAll(_ notice: AgentNotice) { tellAll(.agentNotice, notice.text, endpoint: notice.endpoint) }
+
+    func tellPathFailed(to node: String) { tellAll(.failedPath, node, endpoint: "-") }
+
+    /// Skips the siblings that don't know the field.
+    private func tellAll(_ field: ControlField, _ text: String, endpoint: String) {
         var fields = ControlFields()
-        fields.set(.agentNotice, bytes: Array(notice.text.utf8), mustUnderstand: true)
+        fields.set(field, bytes: Array(text.utf8), mustUnderstand: true)
         let nobody = [UInt8](repeating: 0, count: ControlLimits.agentBytes)
-        for link in links.values where !link.isParted && link.features.contains(ControlFeatures(field: .agentNotice)) {
-            encode(.agentLeft(endpoint: notice.endpoint, agent: nobody), fields: fields, for: link)
+        for link in links.values where !link.isParted && link.features.contains(ControlFeatures(field: field)) {
+            encode(.agentLeft(endpoint: endpoint, agent: nobody), fields: fields, for: link)
             sendScratch(link)
         }
     }
@@ -338,6 +345,8 @@ private final class SiblingLink: MessageDelegate {
         case .agentLeft where fields.bytes(.agentNotice) != nil:
             let text = Substring(decoding: fields.bytes(.agentNotice) ?? [], as: UTF8.self)
             if let notice = AgentNotice(text: text) { table.receiver.take(notice) }
+        case .agentLeft where fields.bytes(.failedPath) != nil:
+            table.receiver.pathFailed(to: String(decoding: fields.bytes(.failedPath) ?? [], as: UTF8.self))
         case .agentLeft(let endpoint, let agent): table.receiver.agentLeft(endpoint, agent)
         case .moveStreams(let handover, _): takeBridges(handover, &descriptors)
         case .moveSession(let handover, let endpoint, let stateBytes): takeSession(handover, endpoint, stateBytes, &descriptors)

@@ -14,11 +14,11 @@ from support.joined import DEADLINE, DOMAIN
 
 
 class Machine(namespaces.Host):
-    def __init__(self, name, address, folder):
+    def __init__(self, name, address, folder, workers=1):
         super().__init__(name, address)
         self.control = ["--server.control-socket", folder / f"{address}.sock"]
         self.state = folder / address
-        self.flags = [*self.control, "--server.state-dir", self.state, "--server.workers", 1, "--io-backend", "epoll"]
+        self.flags = [*self.control, "--server.state-dir", self.state, "--server.workers", workers, "--io-backend", "epoll"]
         self.server = None
 
     def piko(self, *words):
@@ -91,9 +91,9 @@ class Network:
         namespaces.run("openssl", *words.split(), "-keyout", key, "-out", certificate)
         self.first_words = ["--domain", hosts[0], "--proxy.tls.cert", certificate, "--proxy.tls.key", key]
 
-    def machine(self, subnet):
+    def machine(self, subnet, workers=1):
         link = f"v{len(self.machines)}"
-        machine = Machine(f"{self.name}-{link}", f"{subnet}.2", self.folder)
+        machine = Machine(f"{self.name}-{link}", f"{subnet}.2", self.folder, workers)
         namespaces.run("ip", "netns", "add", machine.name)
         self.machines.append(machine)
         self.router.run("ip", "link", "add", link, "up", "type", "veth", "peer", "name", "eth", "netns", machine.name)
