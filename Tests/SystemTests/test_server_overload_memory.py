@@ -175,10 +175,10 @@ def busy_node(start, share, stack):
     return node
 
 
-def wait_started(client, targets, fields=()):
+def wait_started(client, targets, fields=(), host=BUSY):
     """Returns how many seconds it takes until all of these responses have begun."""
     began = time.monotonic()
-    streams = [client.streams[client.begin(head(BUSY, target, fields=fields))] for target in targets]
+    streams = [client.streams[client.begin(head(host, target, fields=fields))] for target in targets]
     client.until(lambda: all(stream.status for stream in streams))
     assert {stream.status for stream in streams} == {200}
     return time.monotonic() - began
@@ -199,6 +199,16 @@ def test_small_files_of_a_slow_service_load_together(busy_node, stack):
     # Two at a time would take 30 s.
     assert wait_started(client, ["/slow/1000"] * 60) < 20 * SLOW
     assert not overloaded(busy_node)
+
+
+def test_a_neighbours_requests_start_together_with_many_workers(start, share, stack):
+    node = start(tls=True, workers=8, limit=4 * LIMIT)
+    share(node, BUSY, CALM)
+    fill(stack, node, 4 * BUDGET * 0.3)
+    client = stack.enter_context(browser(node))
+    # No response ends, so two places would need 15 s.
+    assert wait_started(client, ["/events"] * 40, host=CALM) < 8
+    assert metric(node, "piko_reserved_bytes") > 0
 
 
 def test_an_api_client_with_some_medium_responses_is_not_held(busy_node, stack):

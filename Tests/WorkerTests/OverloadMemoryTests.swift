@@ -47,6 +47,14 @@ import Testing
         }
     }
 
+    @Test func anEndpointThatBuffersLittleWaitsOnlyForReservations() {
+        let rows: [(used: Int, reserved: Int, places: Int?)] = [(400, 124, nil), (400, 125, 2), (600, 51, 2), (790, 20, 0)]
+        for row in rows {
+            let outlook = MemoryOutlook(level: MemoryLevel(budget: 1_000, own: row.used), reserved: row.reserved, surplus: 300)
+            #expect(outlook.places(earned: 0, buffersLittle: true) == row.places, "\(row)")
+        }
+    }
+
     @Test func otherWorkersLimitABurstButNeverCloseTheGate() {
         let rows: [(others: Int, places: Int?)] = [(240, nil), (241, 12), (681, 2), (5_000, 2)]
         for row in rows {
@@ -84,11 +92,11 @@ import Testing
     }
 
     @Test func aSlowAPILeavesTheGateSooner() {
-        let rows: [(milliseconds: Int, needed: Int)] = [(999, 100), (1_000, 50), (2_500, 34), (60_000, 34)]
+        let rows: [(bytes: Int, milliseconds: Int, needed: Int)] = [(100, 999, 100), (40_000, 1_000, 50), (100, 60_000, 34)]
         for row in rows {
             var history = ResponseHistory()
             for count in 1...row.needed {
-                history.note(bytes: 100, serviceTime: .milliseconds(row.milliseconds))
+                history.note(bytes: row.bytes, serviceTime: .milliseconds(row.milliseconds))
                 #expect(history.isLight == (count == row.needed), "\(row)")
             }
         }
@@ -133,7 +141,8 @@ import Testing
     @Test func heldRequestsCountTowardsAShortage() {
         let rows = [(0, 250, false), (0, 251, true), (200, 50, false), (200, 51, true), (251, 0, true)]
         for (used, held, isShort) in rows {
-            #expect(MemoryLevel(budget: 1_000, own: used).isShort(withHeldRequests: held) == isShort)
+            let growth = MemoryLevel(budget: 1_000, own: used).growth(withHeldRequests: held)
+            #expect(growth == (isShort ? .modestEndpoints : .everybody))
         }
     }
 

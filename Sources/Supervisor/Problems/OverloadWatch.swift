@@ -44,6 +44,8 @@ struct OverloadWatch {
     func render(_ workers: [WorkerProcess], into metrics: inout MetricsWriter) {
         metrics.family("piko_buffered_bytes", .gauge, "Memory of the transfers that wait for a slow client or service.")
         metrics.value(UInt64(workers.reduce(0) { $0 + $1.counters[.bufferedBytes] }))
+        metrics.family("piko_reserved_bytes", .gauge, "The part of the buffer budget that is reserved for new HTTP/2 requests.")
+        metrics.value(UInt64(clamping: workers.reduce(0) { $0 + $1.counters[.reservedBytes] }))
         metrics.family("piko_buffer_budget_bytes", .gauge, "The limit of piko_buffered_bytes: half of the node's memory.")
         metrics.value(UInt64(MemoryLimit.bufferBudget(of: memoryLimit)))
     }

@@ -114,9 +114,6 @@ open class HTTP2Connection: ChannelDelegate {
     /// What the socket holds, and the streams whose users have left. Nil if nothing waits.
     public final var backlog: TransferBacklog? { TransferBacklog(self) }
 
-    /// Whether bytes wait for the socket.
-    public final var hasUnsentBytes: Bool { carrier.pendingBytes > 0 }
-
     final var isShortOfMemory: Bool { context.isShortOfMemory }
 
     /// Leaves the peer's frames in the socket, or reads them again.

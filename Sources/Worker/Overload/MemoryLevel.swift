@@ -46,14 +46,11 @@ struct MemoryLevel {
     /// Whether one of so many endpoints has so little that its visitors need not wait for others.
     func isModest(_ bytes: Int, among endpoints: Int) -> Bool { bytes < share(at: .wait) / max(1, endpoints) / 2 }
 
-    /// Whose receive windows may grow.
+    /// Whose receive windows may grow. Unless everybody's may, idle streams are freed too; each refused request leaves one.
     func growth(withHeldRequests bytes: Int) -> Growth {
         if adding(bytes).hasReached(.cutStalled) { return .nobody }
-        return isShort(withHeldRequests: bytes) ? .modestEndpoints : .everybody
+        return adding(bytes).hasReached(.wait) ? .modestEndpoints : .everybody
     }
-
-    /// Whether idle streams and spare buffers are freed. Each refused request leaves an idle stream.
-    func isShort(withHeldRequests bytes: Int) -> Bool { bytes + excess(over: .wait) > 0 }
 
     /// Whether another request may wait for a place. Those that wait must leave room for the downloads ahead of them.
     func hasRoom(besideHeldRequests bytes: Int) -> Bool {

@@ -12,13 +12,15 @@ struct MemoryOutlook {
     var surplus = 0
 
     /// How many requests to one endpoint a connection may run. Nil sets no limit.
-    func places(earned: Int) -> Int? {
+    /// `buffersLittle`: the endpoint would be modest without its reservations.
+    func places(earned: Int, buffersLittle: Bool = false) -> Int? {
         // A burst gets no guaranteed share, which would come on top of what other workers have borrowed.
         guard expected.nodeHasReached(.wait) else { return nil }
         if isClosed { return 0 }
         // A page's scripts earn places that its photos then take. So those places must leave room for everybody's base places.
-        if hasFullSurplus || isInBurst || pessimistic.nodeHasReached(.cutStalled) { return Self.basePlaces }
-        return Self.basePlaces + earned
+        if isInBurst || pessimistic.nodeHasReached(.cutStalled) { return Self.basePlaces }
+        if buffersLittle { return nil }
+        return hasFullSurplus ? Self.basePlaces : Self.basePlaces + earned
     }
 
     /// Whether requests wait because of buffered bytes. Otherwise they wait only for their own connection, or for a slow service.

@@ -26,9 +26,9 @@ struct ResponseHistory {
             return
         }
         earnedPlaces = min(earnedPlaces + Self.placesPerResponse, Int(UInt16.max))
-        // Static files come quickly. A slow API loses most at the gate, so its responses count up to three times.
+        // Static files come quickly. A slow API loses most at the gate, so its responses count up to three times, also medium ones.
         let weight = serviceTime < .seconds(1) ? 1 : serviceTime < .seconds(2) ? 2 : 3
         // The score has a reserve, so that an occasional medium response changes nothing.
-        score = bytes <= Self.smallBytes ? min(score + weight, Self.lightScore * 5 / 4) : max(score - 2, 0)
+        score = bytes <= Self.smallBytes || weight > 1 ? min(score + weight, Self.lightScore * 5 / 4) : max(score - 2, 0)
     }
 }

@@ -94,7 +94,7 @@ final class StreamAdmission: AfterTurn {
 
     /// The agents are about to leave, so held requests start now, as far as the budget can take their responses.
     func startAll() {
-        for connection in holding.values { release(connection) { outlook.hasRoom ? nil : 0 } }
+        for connection in holding.values { release(connection) { _ in outlook.hasRoom ? nil : 0 } }
     }
 
     func beginCensus() {
@@ -142,14 +142,20 @@ final class StreamAdmission: AfterTurn {
     override func run() {
         for id in exchange(&changed, with: []) {
             guard let connection = holding[id] else { continue }
-            release(connection) { outlook.places(earned: connection.gate.history.earnedPlaces) }
+            release(connection) { places(for: $0, on: connection) }
             guard let since = connection.gate.heldSince else { continue }
             if loop.now - since >= Self.longWait, outlook.isShortage { port.overload.noteShortage(of: .memory) }
         }
         if !holding.isEmpty, !timer.isScheduled { timer.schedule(after: Self.interval) }
     }
 
-    private func release(_ connection: HTTP2Client, places: () -> Int?) {
+    private func places(for client: ProxyConnection, on connection: HTTP2Client) -> Int? {
+        guard let endpoint = client.request.target.endpoint, !isModest(endpoint) else { return nil }
+        let buffersLittle = isModest(endpoint, ignoring: endpoint.reservations)
+        return outlook.places(earned: connection.gate.history.earnedPlaces, buffersLittle: buffersLittle)
+    }
+
+    private func release(_ connection: HTTP2Client, places: (ProxyConnection) -> Int?) {
         let before = connection.gate.heldRequestBytes
         connection.gate.release(connection, places: places) { ticket in
             if let client = ticket.client, let endpoint = client.request.target.endpoint { reserve(for: client, at: endpoint) }

@@ -37,15 +37,17 @@ final class StreamGate {
     }
 
     /// Starts the requests for which there is a place. `places`: nil if memory is no longer short.
-    func release(_ connection: HTTP2Client, places: () -> Int?, start: (Ticket) -> Void) {
+    func release(_ connection: HTTP2Client, places: (ProxyConnection) -> Int?, start: (Ticket) -> Void) {
         let now = connection.port.context.loop.now
         var (taken, mark) = Self.survey(connection, at: now)
         mark &+= connection.backlog?.progress ?? 0
         if mark != progress.mark { progress = (mark, now) }
         let limit = connection.port.context.settings.responseTimeout
-        let inSocket = connection.hasUnsentBytes ? 1 : 0
-        for request in exchange(&held, with: []) where request.ticket.client != nil {
-            let hasPlace = places().map { !connection.isCongested && taken[request.endpoint, default: 0] + inSocket < $0 } ?? true
+        var full: Set<String> = []
+        for request in exchange(&held, with: []) {
+            guard let client = request.ticket.client else { continue }
+            let allowed = full.contains(request.endpoint) ? 0 : places(client)
+            let hasPlace = allowed.map { !connection.isCongested && taken[request.endpoint, default: 0] < $0 } ?? true
             if hasPlace {
                 taken[request.endpoint, default: 0] += 1
                 progress.since = now
@@ -53,6 +55,7 @@ final class StreamGate {
             } else if limit > .zero, now - progress.since >= limit {
                 request.ticket.refuse(for: .memory)
             } else {
+                full.insert(request.endpoint)
                 held.append(request)
             }
         }
