@@ -224,7 +224,7 @@ def test_a_slow_api_needs_fewer_responses_to_pass_the_gate(busy_node, stack):
     client = stack.enter_context(browser(busy_node))
     for _ in range(2):
         client.request(head(BUSY, "/bytes/100"))
-    wait_started(client, ["/slow/2100"] * 40)
+    wait_started(client, ["/slow/1100"] * 40)
     before = counted(busy_node, "requests_held")
     wait_started(client, ["/slow/300"] * 40)
     assert counted(busy_node, "requests_held") == before > 0

@@ -32,7 +32,7 @@ import Testing
             (0, 250, 0, nil, false),
             (0, 260, 0, 2, false),
             (250, 5_000, 0, 2, false),
-            (400, 124, 124, 12, false),
+            (400, 124, 124, .max, false),
             (400, 125, 0, 2, false),
             (600, 51, 0, 2, false),
             (400, 0, 125, 2, true),
@@ -42,7 +42,7 @@ import Testing
         ]
         for row in rows {
             let outlook = MemoryOutlook(level: MemoryLevel(budget: 1_000, own: row.used), reserved: row.reserved, surplus: row.surplus)
-            #expect(outlook.places(earned: 10) == row.places, "\(row)")
+            #expect(outlook.places(expectsSmall: true) == row.places, "\(row)")
             #expect(outlook.isShortage == row.isShortage, "\(row)")
         }
     }
@@ -51,15 +51,15 @@ import Testing
         let rows: [(used: Int, reserved: Int, places: Int?)] = [(400, 124, nil), (400, 125, 2), (600, 51, 2), (790, 20, 0)]
         for row in rows {
             let outlook = MemoryOutlook(level: MemoryLevel(budget: 1_000, own: row.used), reserved: row.reserved, surplus: 300)
-            #expect(outlook.places(earned: 0, buffersLittle: true) == row.places, "\(row)")
+            #expect(outlook.places(expectsSmall: false, buffersLittle: true) == row.places, "\(row)")
         }
     }
 
     @Test func otherWorkersLimitABurstButNeverCloseTheGate() {
-        let rows: [(others: Int, places: Int?)] = [(240, nil), (241, 12), (681, 2), (5_000, 2)]
+        let rows: [(others: Int, places: Int?)] = [(240, nil), (241, .max), (681, 2), (5_000, 2)]
         for row in rows {
             let outlook = MemoryOutlook(level: MemoryLevel(budget: 1_000, workers: 2, others: row.others), reserved: 10)
-            #expect(outlook.places(earned: 10) == row.places)
+            #expect(outlook.places(expectsSmall: true) == row.places)
         }
     }
 
@@ -70,29 +70,29 @@ import Testing
         }
     }
 
-    @Test func responsesEarnPlacesUntilALargeOneComes() {
+    @Test func smallResponsesAreExpectedUntilALargeOneComes() {
         func times(_ count: Int, _ sizes: [Int]) -> [Int] { (0..<count).flatMap { _ in sizes } }
 
-        let rows: [(sizes: [Int], places: Int, isLight: Bool)] = [
-            ([], 0, false),
-            ([100, 40_000], 64, false),
-            (times(99, [100]), 3_168, false),
-            (times(100, [100]), 3_200, true),
-            (times(20, times(9, [100]) + [40_000]), 6_400, true),
-            (times(200, [100, 40_000]), 12_800, false),
-            (times(5_000, [100]) + times(13, [100_000]), 65_535, false),
-            (times(5_000, [100]) + [131_072], 0, false),
-            ([.max, 100], 32, false),
+        let rows: [(sizes: [Int], expectsSmall: Bool, isLight: Bool)] = [
+            ([], false, false),
+            ([100, 40_000], true, false),
+            (times(99, [100]), true, false),
+            (times(100, [100]), true, true),
+            (times(20, times(9, [100]) + [40_000]), true, true),
+            (times(200, [100, 40_000]), true, false),
+            (times(5_000, [100]) + times(13, [100_000]), true, false),
+            (times(5_000, [100]) + [131_072], false, false),
+            ([.max, 100], true, false),
         ]
         for (index, row) in rows.enumerated() {
             var history = ResponseHistory()
             for size in row.sizes { history.note(bytes: size) }
-            #expect(history.earnedPlaces == row.places && history.isLight == row.isLight, "row \(index)")
+            #expect(history.expectsSmall == row.expectsSmall && history.isLight == row.isLight, "row \(index)")
         }
     }
 
     @Test func aSlowAPILeavesTheGateSooner() {
-        let rows: [(bytes: Int, milliseconds: Int, needed: Int)] = [(100, 999, 100), (40_000, 1_000, 50), (100, 60_000, 34)]
+        let rows: [(bytes: Int, milliseconds: Int, needed: Int)] = [(100, 999, 100), (40_000, 1_000, 34), (100, 60_000, 34)]
         for row in rows {
             var history = ResponseHistory()
             for count in 1...row.needed {

@@ -11,16 +11,16 @@ struct MemoryOutlook {
     /// What this worker's streams buffer beyond the base places of their connections.
     var surplus = 0
 
-    /// How many requests to one endpoint a connection may run. Nil sets no limit.
+    /// How many requests to one endpoint a connection may run. With nil, they start even if its socket is full.
     /// `buffersLittle`: the endpoint would be modest without its reservations.
-    func places(earned: Int, buffersLittle: Bool = false) -> Int? {
+    func places(expectsSmall: Bool, buffersLittle: Bool = false) -> Int? {
         // A burst gets no guaranteed share, which would come on top of what other workers have borrowed.
         guard expected.nodeHasReached(.wait) else { return nil }
         if isClosed { return 0 }
         // A page's scripts earn places that its photos then take. So those places must leave room for everybody's base places.
         if isInBurst || pessimistic.nodeHasReached(.cutStalled) { return Self.basePlaces }
         if buffersLittle { return nil }
-        return hasFullSurplus ? Self.basePlaces : Self.basePlaces + earned
+        return expectsSmall && !hasFullSurplus ? Int.max : Self.basePlaces
     }
 
     /// Whether requests wait because of buffered bytes. Otherwise they wait only for their own connection, or for a slow service.

@@ -10,6 +10,12 @@ import PikoWire
 final class Overload {
     enum Resource { case cpu, memory }
 
+    /// How often each queue looks at what waits in it.
+    static let sweepInterval = Duration.milliseconds(250)
+    /// How many requests start, and how many connections are sorted, in one turn of the loop.
+    static let stepsPerTurn = 16
+    static let longWait = FairQueue<Ticket>.longWait
+
     let requests: RequestQueue
     let connections: ConnectionQueue
     let memory: MemoryGuard

@@ -9,12 +9,9 @@ struct ResponseHistory {
     private static let smallBytes = 32_768
     /// More than the scripts and styles that a page loads before its photos.
     private static let lightScore = 100
-    /// A page's other files can all start when its first two have finished.
-    private static let placesPerResponse = 32
-
     private var score = 0
-    /// Places at the `StreamGate`, beyond those that every connection has.
-    private(set) var earnedPlaces = 0
+    /// Whether the latest response was no download. A page's other files may then all start.
+    private(set) var expectsSmall = false
 
     /// Whether most responses have been small for a while, as an API client's are. The connection then needs no gate.
     var isLight: Bool { score >= Self.lightScore }
@@ -25,9 +22,9 @@ struct ResponseHistory {
             self = ResponseHistory()
             return
         }
-        earnedPlaces = min(earnedPlaces + Self.placesPerResponse, Int(UInt16.max))
-        // Static files come quickly. A slow API loses most at the gate, so its responses count up to three times, also medium ones.
-        let weight = serviceTime < .seconds(1) ? 1 : serviceTime < .seconds(2) ? 2 : 3
+        expectsSmall = true
+        // Static files come quickly. A slow API loses most at the gate, so its responses count three times, also medium ones.
+        let weight = serviceTime < Overload.longWait ? 1 : 3
         // The score has a reserve, so that an occasional medium response changes nothing.
         score = bytes <= Self.smallBytes || weight > 1 ? min(score + weight, Self.lightScore * 5 / 4) : max(score - 2, 0)
     }

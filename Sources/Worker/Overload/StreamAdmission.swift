@@ -13,8 +13,6 @@ final class StreamAdmission: AfterTurn {
     private static let reservationBytes = YamuxLimits.initialWindowBytes
     /// A service that is slow to answer must not make room for another wave of requests each second.
     private static let reservationTime = Duration.seconds(3)
-    private static let interval = Duration.milliseconds(250)
-    private static let longWait = Duration.seconds(1)
 
     private unowned let port: ProxyPort
     private let loop: Loop
@@ -69,7 +67,7 @@ final class StreamAdmission: AfterTurn {
         connection.gate.lastEndpoint = endpoint
         if connection.gate.history.isLight { return false }
         // The first check is the cheaper one: it reads no other worker's counters.
-        guard !isModest(endpoint), outlook.places(earned: 0) != nil else {
+        guard !isModest(endpoint), outlook.places(expectsSmall: false) != nil else {
             reserve(for: client, at: endpoint)
             return false
         }
@@ -144,15 +142,15 @@ final class StreamAdmission: AfterTurn {
             guard let connection = holding[id] else { continue }
             release(connection) { places(for: $0, on: connection) }
             guard let since = connection.gate.heldSince else { continue }
-            if loop.now - since >= Self.longWait, outlook.isShortage { port.overload.noteShortage(of: .memory) }
+            if loop.now - since >= Overload.longWait, outlook.isShortage { port.overload.noteShortage(of: .memory) }
         }
-        if !holding.isEmpty, !timer.isScheduled { timer.schedule(after: Self.interval) }
+        if !holding.isEmpty, !timer.isScheduled { timer.schedule(after: Overload.sweepInterval) }
     }
 
     private func places(for client: ProxyConnection, on connection: HTTP2Client) -> Int? {
         guard let endpoint = client.request.target.endpoint, !isModest(endpoint) else { return nil }
         let buffersLittle = isModest(endpoint, ignoring: endpoint.reservations)
-        return outlook.places(earned: connection.gate.history.earnedPlaces, buffersLittle: buffersLittle)
+        return outlook.places(expectsSmall: connection.gate.history.expectsSmall, buffersLittle: buffersLittle)
     }
 
     private func release(_ connection: HTTP2Client, places: (ProxyConnection) -> Int?) {
