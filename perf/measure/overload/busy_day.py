@@ -186,9 +186,22 @@ def used_share(gateway: Gateway) -> float:
     return max(shares)
 
 
+def settled_share(gateway: Gateway) -> float:
+    """A download's buffers grow for some seconds, and the metric follows late."""
+    before = -1.0
+    while (share := used_share(gateway)) > before + 0.02:
+        before = share
+        time.sleep(4)
+    return share
+
+
 def fill(gateway: Gateway, crowd: slow.SlowCrowd, share: float) -> None:
-    while used_share(gateway) < share:
-        if len(crowd.visitors) == DOWNLOADS_MAX:
-            raise Failure(f"{DOWNLOADS_MAX} downloads don't fill the budget; lower --memory")
-        crowd.add(SlowDownload(gateway))
-        time.sleep(0.1)
+    wanted = 8
+    while wanted <= DOWNLOADS_MAX:
+        while len(crowd.visitors) < wanted:
+            crowd.add(SlowDownload(gateway))
+            time.sleep(0.1)
+        if (used := settled_share(gateway)) >= share:
+            return
+        wanted = math.ceil(wanted * share / max(used, share / 2))
+    raise Failure(f"{DOWNLOADS_MAX} downloads don't fill the budget; lower --memory")
