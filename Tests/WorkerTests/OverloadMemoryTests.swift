@@ -47,6 +47,15 @@ import Testing
         }
     }
 
+    @Test func heldRequestsCloseTheGateBeforeAnyResponseArrives() {
+        let rows: [(held: Int, reserved: Int, places: Int)] = [(250, 5_000, 2), (251, 801, 0), (700, 800, 2)]
+        for row in rows {
+            let outlook = MemoryOutlook(level: MemoryLevel(budget: 1_000), reserved: row.reserved, held: row.held)
+            #expect(outlook.places(expectsSmall: false) == row.places, "\(row)")
+            #expect(outlook.isShortage == (row.places == 0), "\(row)")
+        }
+    }
+
     @Test func anEndpointThatBuffersLittleWaitsOnlyForReservations() {
         let rows: [(used: Int, reserved: Int, places: Int?)] = [(400, 124, nil), (400, 125, 2), (600, 51, 2), (790, 20, 0)]
         for row in rows {

@@ -10,6 +10,8 @@ struct MemoryOutlook {
     var reservedByOthers = 0
     /// What this worker's streams buffer beyond the base places of their connections.
     var surplus = 0
+    /// The part of `reserved` that held requests already occupy.
+    var held = 0
 
     /// How many requests to one endpoint a connection may run. With nil, they start even if its socket is full.
     /// `buffersLittle`: the endpoint would be modest without its reservations.
@@ -25,15 +27,15 @@ struct MemoryOutlook {
 
     /// Whether requests wait because of buffered bytes. Otherwise they wait only for their own connection, or for a slow service.
     var isShortage: Bool {
-        guard level.hasReached(.wait) else { return false }
-        return isClosed || hasFullSurplus || level.hasReached(.cutStalled)
+        if isClosed { return true }
+        return level.hasReached(hasFullSurplus ? .wait : .cutStalled)
     }
 
     /// Whether another request can start without getting a moving transfer cut.
     var hasRoom: Bool { !pessimistic.nodeHasReached(.cut) }
 
     /// Reservations alone stop nobody, because a slow service may send only small responses.
-    private var isClosed: Bool { level.hasReached(.wait) && expected.hasReached(.refuseHolders) }
+    private var isClosed: Bool { level.adding(held).hasReached(.wait) && expected.hasReached(.refuseHolders) }
     /// A busy worker receives late, so the surplus alone would show a crowd's photos only when too many have started.
     private var isInBurst: Bool { (reserved + reservedByOthers) / level.workers >= surplusMax }
     private var surplusMax: Int { level.share(at: .wait) / 2 }

@@ -37,7 +37,7 @@ final class StreamAdmission: AfterTurn {
     }
 
     private var outlook: MemoryOutlook {
-        var outlook = MemoryOutlook(level: memory.level, reserved: counters[.reservedBytes], surplus: surplus)
+        var outlook = MemoryOutlook(level: memory.level, reserved: counters[.reservedBytes], surplus: surplus, held: heldRequestBytes)
         outlook.level.others = memory.siblings.reduce(0) { $0 + $1[.bufferedBytes] }
         outlook.reservedByOthers = memory.siblings.reduce(0) { $0 + $1[.reservedBytes] }
         return outlook
