@@ -88,7 +88,7 @@ enum RestoreCommand {
     private static func summary(of archive: BackupArchive, _ outcome: String, warnings: [String]) -> String {
         let lines = [
             "Restored the backup of \(Timestamp.text(unixSeconds: archive.time)) from node \(archive.node).", outcome,
-            "Warning: later revocations are missing. Repeat them, unless another node of the cluster still runs.",
+            "Warning: later revocations, suspensions and rules are missing. Repeat them, unless another node of the cluster still runs.",
         ]
         return (lines + warnings.map { "Warning: \($0)" }).map { VisibleText.escaping($0) + "\n" }.joined()
     }
