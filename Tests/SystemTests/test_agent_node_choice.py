@@ -173,11 +173,17 @@ def test_a_shed_listener_with_one_address_is_refused_and_then_admitted(world):
 
 
 @pytest.mark.soak
-def test_the_python_client_leaves_a_hung_node(world, new_node):
+@pytest.mark.parametrize("command", ["http", "login"])
+def test_the_python_client_leaves_a_hung_node(world, new_node, command):
     near, far = world.add(1, 400)
     far.node = new_node(workers=1)
     far.target = far.node.upstream
     world.dns(near, far, ipv6=False)
+    url = f"http://piko.test:{PORT}"
+    words = [url, "--token", "any"] if command == "login" else ["web", "1", "--connect.url", url]
     with near.hung():
-        words = ["http", "web", "1", "--connect.url", f"http://piko.test:{PORT}"]
-        far.wait_for("web", world.start(sys.executable, "-m", "piko", *words, PYTHONPATH=str(SOURCE)))
+        client = world.start(sys.executable, "-m", "piko", command, *words, PYTHONPATH=str(SOURCE), XDG_CONFIG_HOME=str(world.folder))
+        if command == "login":
+            assert client.wait(DEADLINE) == 0, client.tail()
+        else:
+            far.wait_for("web", client)

@@ -94,7 +94,7 @@ def _check(connector: Connector) -> None:
     """Asks for a tunnel without the WebSocket headers. A server checks the token first and then refuses, so nothing is registered."""
     permitted = Claims(connector.token()).endpoints or ["*"]
     # With this name, the server logs no rejected agent.
-    answer = run(connector.get(connector.path(permitted[0].replace("*", "login")), user_agent="piko-login"))
+    answer = run(connector.ask(connector.path(permitted[0].replace("*", "login")), user_agent="piko-login"))
     if answer.head.status not in (400, 426) or "websocket" not in f"{answer.head.fields} {answer.document}".lower():
         raise connector.failure(answer)
 
@@ -133,7 +133,7 @@ def status(given: Namespace) -> None:
 
 def _rights(profile: str | None, role: Role) -> dict[str, Any]:
     connector = Connector(Server(profile=profile), role)
-    answer = run(connector.get("/_piko/v1/status"))
+    answer = run(connector.ask("/_piko/v1/status"))
     if answer.head.status == 200 and "endpoints" in answer.document:
         return answer.document
     if answer.head.status not in (400, 404, 421):

@@ -18,7 +18,7 @@ from typing import Any
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from ._base import PROGRAM, PYTHON, VERSION, Error, Outage, Refused, json_object, printable
-from ._channel import TLS, Address, Channel, Socket, dial, is_local_name, within
+from ._channel import TLS, Address, Channel, Socket, dial, is_local_name, resolve, within
 from ._http import STATUS_LINE, Head, body
 from ._profile import Claims, Profile, login_fields
 from ._websocket import WebSocket
@@ -192,6 +192,19 @@ class Connector:
         if answer.head.status != 101:
             raise self.failure(answer)
         return answer
+
+    async def ask(self, path: str, user_agent: str = USER_AGENT) -> Answer:
+        """Like `get`, for a command that does not retry. If a node fails, it tries the name's other addresses."""
+        while True:
+            tried = len(self._avoided_at)
+            try:
+                return await self.get(path, user_agent=user_agent)
+            except Outage:
+                if self._proxy or len(self._avoided_at) == tried:
+                    raise
+                addresses = await within(ANSWER_SECONDS, resolve(self.url.host, self.url.port))
+                if all(address in self._avoided_at for address in addresses):
+                    raise
 
     async def get(self, path: str, *fields: tuple[str, str], user_agent: str = USER_AGENT) -> Answer:
         own = [("Host", self.url.authority), ("User-Agent", user_agent)]
