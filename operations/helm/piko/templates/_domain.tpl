@@ -188,7 +188,7 @@ Invite a user:
 
   {{ $kubectl }} exec {{ $name }}-0 -- piko users invite ada
 
-Get a link to the admin page, and make it work on this machine:
+Get a link to the web UI, and make it work on this machine:
 
   {{ $kubectl }} exec {{ $name }}-0 -- piko server ui
   {{ $kubectl }} port-forward {{ $name }}-0 {{ .Values.server.adminPort }}
