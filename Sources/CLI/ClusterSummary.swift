@@ -13,13 +13,13 @@ enum ClusterSummary {
     ]
 
     /// Asks for the nodes, and then each for its numbers.
-    static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
+    static func ask(_ config: StatusConfig, skipping silentNodes: Set<String> = []) throws(CommandFailure) -> JSONValue {
         guard let nodes = StatusCommand.select(try StatusCommand.get("/status/cluster/nodes", config), config).array else {
             throw CommandFailure("the response is not a list of nodes")
         }
         var numbers: [JSONValue?] = []
         for node in nodes {
-            guard let name = node["id"]?.string, !["left", "unreachable"].contains(node.text("status")) else {
+            guard let name = node["id"]?.string, !silentNodes.contains(name), !["left", "unreachable"].contains(node.text("status")) else {
                 numbers.append(nil)
                 continue
             }

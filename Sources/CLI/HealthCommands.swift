@@ -24,12 +24,21 @@ enum HealthCommands {
         return .array(health.endpoints.map { row($0, hosts: config.output == .table ? hosts : nil) })
     }
 
+    struct Findings {
+        var problems: [JSONValue]
+        var endpoints: [JSONValue]
+        /// The nodes that did not answer.
+        var silentNodes: Set<String>
+    }
+
     /// The nodes' problems come first, because they often cause those of endpoints.
-    static func problems(_ config: StatusConfig) throws(CommandFailure) -> (problems: [JSONValue], endpoints: [JSONValue]) {
+    static func problems(_ config: StatusConfig) throws(CommandFailure) -> Findings {
         var rows: [ProblemRow] = []
+        var silentNodes: Set<String> = []
         var ignored = ""
         let hosts = HostNames(config)
         let health = try ask(config, warnings: &ignored) { node, reason in
+            silentNodes.insert(node)
             let text = "this node doesn't answer (\(reason)); check its machine and network; \(PathAdvice.redundancy)" + hosts.suffix(node)
             rows.append(ProblemRow(severity: .critical, subject: "node \(node)", kind: Problem.Kind.nodeUnreachable.rawValue, text: text))
         }
@@ -45,7 +54,7 @@ enum HealthCommands {
                 ProblemRow(severity: severity, subject: subject, kind: verdict.cause, since: verdict.since ?? "", text: verdict.text))
         }
         let sorted = Problem.Severity.allCases.flatMap { severity in rows.filter { $0.severity == severity } }
-        return (sorted.map(\.json), health.endpoints.map { row($0, hosts: nil) })
+        return Findings(problems: sorted.map(\.json), endpoints: health.endpoints.map { row($0, hosts: nil) }, silentNodes: silentNodes)
     }
 
     static func failures(_ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {

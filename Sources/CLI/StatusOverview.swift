@@ -8,8 +8,10 @@ enum StatusOverview {
     private static let problemsMax = 5
 
     static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
-        let summary = try ClusterSummary.ask(config)
-        let (problems, endpoints) = try HealthCommands.problems(config)
+        let findings = try HealthCommands.problems(config)
+        let (problems, endpoints) = (findings.problems, findings.endpoints)
+        // Each question to a node behind a cut path waits for its timeout.
+        let summary = try ClusterSummary.ask(config, skipping: findings.silentNodes)
         let nodes = summary["nodes"]?.array ?? []
         return JSONValue(fields: [
             "nodes": counts(nodes, by: "status"), "versions": counts(nodes, by: "version"), "endpoints": counts(endpoints, by: "state"),

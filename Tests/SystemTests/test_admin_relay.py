@@ -7,7 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from peer.http1 import request, wait_until
+from peer.agent import Recorder
+from peer.http1 import request, response, wait_until
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, JoinedCluster
 from support.ports import free_port
@@ -100,3 +101,16 @@ def test_relayed_requests_wait_for_a_place_and_for_upgrades(cluster):
             while not upgrade.done():
                 assert ask() == 200
             assert upgrade.result().returncode == 0
+
+
+@pytest.mark.parametrize("words", [(), ("problems",), ("endpoints",), ("failures",), ("cluster", "summary")], ids=" ".join)
+def test_status_waits_only_once_for_a_node_behind_a_cut(service, words):
+    def respond(asked):
+        if "forward=cut" in asked.target:
+            return response(504, body=b'{"error": "timeout"}')
+        nodes = [{"id": name, "status": "active"} for name in ("cut", "near")]
+        return response(body=json.dumps(nodes if asked.target == "/status/cluster/nodes" else []).encode())
+
+    server = Recorder(respond)
+    succeeds("server", "status", *words, "--server.url", f"http://127.0.0.1:{service(server).port}")
+    assert sum("forward=cut" in asked.target for asked in server.requests) == 1
