@@ -14,6 +14,9 @@ from support.machines import network  # noqa: F401
 from support.own_faults import frozen
 from support.releases import VERSION_0_8_0, built
 
+# A silent link is cut after 30 s.
+LINK_END = 25
+
 
 def grow(network, count, workers=1):
     """The first node records the events."""
@@ -92,6 +95,19 @@ def test_one_request_shows_a_cut_to_all_workers(network, share, has_links):
         return {line["worker"] for line in entrance.server.logged("cannot connect to another node") if "worker" in line}
 
     wait_until(lambda: len(informed()) == workers, DEADLINE, entrance.server.tail)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("cut", ["iptables -A OUTPUT -p tcp -d {} -j DROP", "ip rule add to {} ipproto tcp unreachable"])
+def test_a_cut_on_the_nodes_own_machine_is_found_before_its_link_ends(network, share, cut):
+    far, entrance = grow(network, 2)
+    share(far, "ada", ["ada"])
+    wait_until(lambda: json.loads(entrance.get(f"/status/cluster/nodes/{far.id}").body).get("endpoints"), DEADLINE, "the route")
+    visit(network, entrance, "ada")
+    entrance.run(*cut.format(far.address).split())
+    start = time.monotonic()
+    assert visit(network, entrance, "ada") == 502
+    assert time.monotonic() - start < LINK_END
 
 
 def assert_gossip_fits_a_vpn(network, share, near, far):

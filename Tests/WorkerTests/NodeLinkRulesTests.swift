@@ -1,6 +1,7 @@
 // Which link between nodes carries a request, and which proofs keep a link open.
 
 import PikoBase
+import PikoReactor
 import Testing
 
 @testable import PikoWorker
@@ -93,6 +94,16 @@ private final class Link: StreamLink {
         var watch = LinkSilence()
         let verdicts = zip(marks, underWay).map { watch.isSilent(acknowledged: $0, underWay: $1) }
         #expect(verdicts.contains(true) == isSilent)
+    }
+
+    /// Lost on the path, refused by this machine, and held back by a busy peer's window.
+    @Test(arguments: [(0, 65_535, 9), (9, 65_535, 9), (9, 0, 0), (4, 0, 5)])
+    func unsentBytesCountOnlyWhileThePeerHasRoom(unsent: Int, peerWindow: Int, underWay: Int) {
+        var state = SendState()
+        state.unacknowledged = 9
+        state.unsent = unsent
+        state.peerWindow = peerWindow
+        #expect(LinkSilence.bytesUnderWay(state) == underWay)
     }
 
     @Test func aProofHoldsForOneEndWhileItsKeyIsListed() throws {

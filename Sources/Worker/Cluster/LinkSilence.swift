@@ -2,6 +2,8 @@
 //
 // A busy peer's kernel still acknowledges what it gets, and then closes its window. Sending its requests again would only add to its load.
 
+import PikoReactor
+
 /// Looks at one link in intervals, while bytes wait there.
 struct LinkSilence {
     static let interval = Duration.seconds(1)
@@ -11,7 +13,13 @@ struct LinkSilence {
     /// How often the same bytes were found under way.
     private var looks = 0
 
-    /// `acknowledged` may wrap around. `underWay`: the bytes that TCP has sent, and that are not acknowledged.
+    /// The bytes that the peer would soon acknowledge on a working path.
+    static func bytesUnderWay(_ state: SendState) -> Int {
+        // Bytes stay unsent despite an open window if this machine has lost its route, or its own firewall drops them.
+        state.peerWindow > 0 ? state.unacknowledged : state.unacknowledged - state.unsent
+    }
+
+    /// `acknowledged` may wrap around.
     mutating func isSilent(acknowledged: UInt64, underWay: Int) -> Bool {
         if Int64(bitPattern: acknowledged &- lastAcknowledged) > 0 { looks = 0 }
         lastAcknowledged = acknowledged

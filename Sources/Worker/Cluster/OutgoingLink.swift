@@ -120,7 +120,7 @@ final class OutgoingLink: NodeLink, StreamLink {
     private func checkSilence() {
         if carrier.needsNewKeys { leave() }
         guard let state = carrier.sendState, let mark = carrier.acknowledgedMark else { return }
-        if watch.isSilent(acknowledged: mark, underWay: state.unacknowledged - state.unsent) {
+        if watch.isSilent(acknowledged: mark, underWay: LinkSilence.bytesUnderWay(state)) {
             giveUp()
             return links.fellSilent(node)
         }
