@@ -56,13 +56,29 @@ import Testing
         return unused
     }
 
-    @Test(arguments: [(100, 0, 100, 4), (100, 3_000_000, 100, 8), (100, 0, 1_000, 11), (2_000, 0, 100, 100), (1, 9_000_000, 100, 100)])
+    @Test(arguments: [(100, 0, 100, 4), (100, 3_000_000, 100, 8), (100, 0, 400, 17), (2_000, 0, 100, 100), (1, 9_000_000, 100, 100)])
     func unusedConnectionsStopMore(requests: Int, bytes: Int, misses: Int, expected: Int) {
         var demand = DataDemand()
         for _ in 0..<requests { demand.noteRequest(now: start) }
         demand.noteBodies(UInt64(bytes), now: start)
         let count = opened(by: misses, &demand, at: start)
         #expect(count == expected)
+    }
+
+    /// A load balancer's steady requests, and a page load now and then.
+    @Test(arguments: [(1, 100), (2, 100), (5, 0)])
+    func onlyLastingMissesOpenConnectionsBesideUnusedOnes(secondsApart: Int, openedAtLast: Int) {
+        var demand = DataDemand()
+        var count = 0
+        for burst in 0..<10 {
+            let now = start + .seconds(burst * secondsApart)
+            count = 0
+            for _ in 0..<100 {
+                demand.noteRequest(now: now)
+                if demand.missOpensConnection(unused: 8, now: now) { count += 1 }
+            }
+        }
+        #expect(count == openedAtLast)
     }
 
     @Test func everyMissOpensOneWhilePacketsAreLost() {

@@ -33,8 +33,8 @@ struct DataDemand {
     /// A miss opens no connection while this many have never been used, at the levels `busy` and `heavy`.
     private static let unusedWhenBusy = 4
     private static let unusedWhenHeavy = 8
-    /// This many such misses still open one, so lasting traffic gets connections at its workers in the end.
-    private static let missesPerConnection = 128
+    /// This many such misses without a quiet period are more than a page load. Lasting traffic needs connections at its workers.
+    private static let lastingMisses = 384
     /// Bulk data within `period` that is worth a connection at every worker.
     private static let hotBytes: UInt64 = 8 * 1_048_576
 
@@ -54,8 +54,11 @@ struct DataDemand {
     mutating func missOpensConnection(unused: Int, now: Instant) -> Bool {
         let unusedMax = level(at: now) == .heavy ? Self.unusedWhenHeavy : Self.unusedWhenBusy
         if unused < unusedMax || now < hotUntil { return true }
-        ignoredMisses = (ignoredMisses + 1) % Self.missesPerConnection
-        return ignoredMisses == 0
+        ignoredMisses += 1
+        guard ignoredMisses >= Self.lastingMisses else { return false }
+        ignoredMisses = 0
+        hotUntil = now + Self.requestsTime
+        return true
     }
 
     /// A request arrived, by either transport.
@@ -90,6 +93,8 @@ struct DataDemand {
 
     private mutating func advance(_ now: Instant) {
         guard now >= periodEnd else { return }
+        let wasQuiet = requests < Self.busyRequests || now >= periodEnd + Self.period
+        if wasQuiet { ignoredMisses = 0 }
         periodEnd = now + Self.period
         requests = 0
         bytes = 0
