@@ -354,15 +354,30 @@ def test_upload_windows_grow_only_with_free_memory(start, share, stack):
     assert window_grows(node)
 
 
-def test_held_requests_alone_make_memory_short(start, share, stack):
-    node = start()
-    share(node, BUSY)
+def hold_many_requests(stack, node):
     for _ in range(30):
         send_page_requests(stack, node, "/slow/600000")
     wait_until(lambda: counted(node, "requests_held") > 1_800, PATIENCE, "held requests", every=0.1)
-    wait_until(lambda: not window_grows(node), 10 * SLOW, "windows stop growing", every=0.1)
+
+
+def test_held_requests_alone_make_memory_short(start, share, stack):
+    node = start()
+    share(node, BUSY)
+    hold_many_requests(stack, node)
+    wait_until(lambda: not window_grows(node), PATIENCE, "windows stop growing", every=0.1)
     stack.close()
     wait_until(lambda: window_grows(node), PATIENCE, "windows grow again", every=0.1)
+
+
+def test_new_browsers_get_their_turn_while_the_budget_is_reserved(start, share, stack):
+    node = start()
+    share(node, BUSY)
+    hold_many_requests(stack, node)
+    wait_until(lambda: metric(node, "piko_reserved_bytes") > BUDGET * 0.75, PATIENCE, "a reserved budget", every=0.1)
+    # A round takes about 15 s. The crowd needs minutes to start all its requests.
+    newcomers = [stack.enter_context(browser(node)) for _ in range(5)]
+    streams = [client.begin(head(BUSY, "/")) for client in newcomers]
+    assert [client.outcome(stream).status for client, stream in zip(newcomers, streams, strict=True)] == [200] * 5
 
 
 @abilities.PROGRAMS["haproxy"].needed

@@ -21,6 +21,8 @@ final class StreamAdmission: AfterTurn {
     /// The connections with held requests, and those of them that may have a free place.
     private var holding: [ObjectIdentifier: HTTP2Client] = [:]
     private var changed: Set<ObjectIdentifier> = []
+    /// Those that found no room in the worker, oldest first. Otherwise whoever frees room would take it again, and the others would starve.
+    private var line: [HTTP2Client] = []
     private var reservingEndpoints = 0
     /// From the last census: how many streams of each connection buffer bytes, and `MemoryOutlook.surplus`.
     private var bufferingStreams: [ObjectIdentifier: Int] = [:]
@@ -138,17 +140,35 @@ final class StreamAdmission: AfterTurn {
     }
 
     override func run() {
+        serveLine()
         for id in exchange(&changed, with: []) {
             guard let connection = holding[id] else { continue }
-            release(connection) { places(for: $0, on: connection) }
+            release(connection) { placesOrQueue(for: $0, on: connection) }
             guard let since = connection.gate.heldSince else { continue }
             if loop.now - since >= Overload.longWait, outlook.isShortage { port.overload.noteShortage(of: .memory) }
         }
         if !holding.isEmpty, !timer.isScheduled { timer.schedule(after: Overload.sweepInterval) }
     }
 
-    private func places(for client: ProxyConnection, on connection: HTTP2Client) -> Int? {
-        guard let endpoint = client.request.target.endpoint, !isModest(endpoint) else { return nil }
+    /// Each connection gets its base places before any gets more.
+    private func serveLine() {
+        for _ in 0..<line.count {
+            guard let connection = line.first, places(at: connection.gate.lastEndpoint, on: connection) != 0 else { return }
+            line.removeFirst()
+            connection.gate.isInLine = false
+            release(connection) { min(placesOrQueue(for: $0, on: connection) ?? .max, MemoryOutlook.basePlaces) }
+            changed.insert(ObjectIdentifier(connection))
+        }
+    }
+
+    private func placesOrQueue(for client: ProxyConnection, on connection: HTTP2Client) -> Int? {
+        let places = places(at: client.request.target.endpoint, on: connection)
+        if places == 0, !exchange(&connection.gate.isInLine, with: true) { line.append(connection) }
+        return places
+    }
+
+    private func places(at endpoint: Endpoint?, on connection: HTTP2Client) -> Int? {
+        guard let endpoint, !isModest(endpoint) else { return nil }
         let buffersLittle = isModest(endpoint, ignoring: endpoint.reservations)
         return outlook.places(expectsSmall: connection.gate.history.expectsSmall, buffersLittle: buffersLittle)
     }
@@ -160,6 +180,8 @@ final class StreamAdmission: AfterTurn {
             ticket.resume()
         }
         heldRequestBytes += connection.gate.heldRequestBytes - before
-        if connection.gate.heldSince == nil { holding[ObjectIdentifier(connection)] = nil }
+        guard connection.gate.heldSince == nil else { return }
+        holding[ObjectIdentifier(connection)] = nil
+        if exchange(&connection.gate.isInLine, with: false) { line.removeAll { $0 === connection } }
     }
 }

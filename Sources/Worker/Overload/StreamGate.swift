@@ -18,6 +18,8 @@ final class StreamGate {
     /// The endpoint of the latest request. It is charged for the connection's own buffers.
     var lastEndpoint: Endpoint?
     var history = ResponseHistory()
+    /// Whether the connection waits for its turn at `StreamAdmission`.
+    var isInLine = false
     private var held: [(ticket: Ticket, endpoint: String, bytes: Int)] = []
     /// The memory of the held requests.
     private(set) var heldRequestBytes = 0
