@@ -330,6 +330,9 @@ package final class ConnectAttempt {
         }
     }
 
+    /// Whether the server has been sent the request.
+    var awaitsResponse: Bool { upgrade != nil }
+
     /// Whether a change of the machine's network makes it worth starting over.
     func isHindered(_ source: (SocketAddress) -> IPAddress?) -> Bool { dial?.isHindered(source) ?? way?.isOutdated(source) ?? false }
 

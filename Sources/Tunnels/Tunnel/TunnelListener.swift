@@ -97,6 +97,8 @@ package final class TunnelListener {
     private var refusedWay: NetworkWay?
     /// Whether another session is to replace the current one only because its server does not answer.
     private var isDoubted = false
+    /// Whether the doubted session has answered while it was too late to cancel the attempt.
+    private var hasAnsweredLate = false
     private var silence: SilenceWatch?
     private(set) lazy var leftovers = LeftoverWatch(self, loop: loop, keepAlive: keepAlive)
     /// Whether the current session's server has been left for another, which the next attempt goes to.
@@ -200,6 +202,7 @@ package final class TunnelListener {
     /// The server of a session owes an answer.
     func sessionFellSilent(_ session: TunnelSession) {
         guard session === current else { return }
+        hasAnsweredLate = false
         if silence == nil {
             silence = SilenceWatch(
                 loop, progress: { [unowned self] in pool?.acknowledged }, gone: { [unowned self] in leaveSilentServer() })
@@ -231,10 +234,13 @@ package final class TunnelListener {
         guard session === current else { return }
         silence?.end()
         guard isDoubted else { return }
+        if let way { sessionConnector?.trust(way.peer, since: loop.now) }
+        // A server that has the attempt's request may already send visitors through the new session.
+        hasAnsweredLate = attempt?.awaitsResponse == true
+        if hasAnsweredLate { return }
         isDoubted = false
         hasMovedOn = false
         attempts = 0
-        if let way { sessionConnector?.trust(way.peer, since: loop.now) }
         if let server = chooseServer(.back) { connector = server }
         logger.info(.client, "the server answers again") {
             $0.field("endpoint-id", endpoint)
@@ -433,6 +439,7 @@ package final class TunnelListener {
         perform(action)
         hasTried = true
         report(.refused(server: server, error))
+        if hasAnsweredLate, let current { sessionWasHeard(current) }
     }
 
     private func moveOn() {
