@@ -92,9 +92,9 @@ def send_page_requests(stack, node, target):
             client.begin(head(BUSY, target, fields=[("cookie", "c" * 3_000)]))
 
 
-def window_grows(node, host=BUSY):
+def window_grows(node, host=BUSY, fields=()):
     with browser(node) as client:
-        number = client.begin(head(host, "/echo", "POST"), end=False)
+        number = client.begin(head(host, "/echo", "POST", fields=fields), end=False)
         for sent in range(16_384, 200_000, 16_384):
             client.send(frame(DATA, 0, number, bytes(16_384)))
             client.until(lambda: len(client.streams[number].body) == sent)
@@ -364,9 +364,11 @@ def test_held_requests_alone_make_memory_short(start, share, stack):
     node = start()
     share(node, BUSY)
     hold_many_requests(stack, node)
-    wait_until(lambda: not window_grows(node), PATIENCE, "windows stop growing", every=0.1)
+    # Any other upload would wait for its turn, and fewer requests would be held by then.
+    never_held = [("accept", "text/event-stream")]
+    wait_until(lambda: not window_grows(node, fields=never_held), 10 * SLOW, "windows stop growing", every=0.1)
     stack.close()
-    wait_until(lambda: window_grows(node), PATIENCE, "windows grow again", every=0.1)
+    wait_until(lambda: window_grows(node, fields=never_held), PATIENCE, "windows grow again", every=0.1)
 
 
 def test_new_browsers_get_their_turn_while_the_budget_is_reserved(start, share, stack):
