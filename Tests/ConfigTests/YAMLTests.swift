@@ -80,9 +80,8 @@ private func read(_ text: String, limits: YAMLLimits = YAMLLimits()) -> String {
     static let refusals: [(String, String)] = [
         // Full YAML that is not of the subset.
         ("&a b: c\n", "1:1: an anchor"), ("a: !t b\n", "1:4: tags"), ("a: !!str b\n", "1:4: tags"),
-        ("? a\n: b\n", "1:1: complex keys"), ("%YAML 1.2\n---\na: b\n", "1:1: directives"), ("a: b\n---\nc: d\n", "2:1: a second document"),
-        ("a: b\n...\n", "2:1: the end mark"), ("a: [b,\n---\n", "2:1: a second document"), ("--- a: b\n", "1:5: nothing may follow"),
-        ("a: 'b\n  c'\n", "1:4: the quote is not closed"), ("a: b\n  c\n", "2:3: unexpected indentation"),
+        ("? a\n: b\n", "1:1: complex keys"), ("%TAG ! b\n---\na: b\n", "1:1: directives"), ("a: b\n---\nc: d\n", "2:1: a second document"),
+        ("a: [b,\n---\n", "2:1: a second document"), ("--- a: b\n", "1:5: nothing may follow"),
         ("[a]: b\n", "1:4: a \":\""), ("a: [b: c]\n", "1:6: a \": \""), ("a: {b}\n", "1:6: expected \"key: value\""),
         // Anchors.
         ("a: *b\n", "1:4: no value above"), ("a: &b *b\n", "1:7: an alias"), ("a: &b [*b]\n", "1:8: no value above"), ("a: & b\n", "1:4: \"&\""),
@@ -104,7 +103,7 @@ private func read(_ text: String, limits: YAMLLimits = YAMLLimits()) -> String {
         ("a: 'b': c\n", "1:7: a \":\""), ("a: b:\n", "1:5: a \": \""), ("- - a\n b\n", "2:2: wrong indentation"),
         // Characters that mean something else.
         ("a: @b\n", "1:4: a value can't start with \"@\""), ("a: `b\n", "1:4: a value can't"), ("a: %b\n", "1:4: a value can't"),
-        ("a: ]\n", "1:4: a value can't"), ("a: ? b\n", "1:4: a value can't"), ("a: : b\n", "1:4: a value can't"), ("a: [:b]\n", "1:5: a value can't"),
+        ("a: ]\n", "1:4: a value can't"), ("a: ? b\n", "1:4: a value can't"), ("a: : b\n", "1:4: a value can't"), ("a: [: b]\n", "1:5: a value can't"),
         ("a: ,\n", "1:4: a value can't"), ("[- a]", "1:2: a list's item"), ("[a?b]", "1:3: expected \",\""), ("[,]", "1:2: a value can't"),
         // Flow collections.
         ("a: [b\n", "2:1: the text ends"), ("a: {b: c\n", "2:1: the text ends"), ("a: [b c: d]\n", "1:8: a \": \""), ("a: [b\n c]\n", "2:2: expected \",\""),

@@ -14,7 +14,8 @@ enum TenantPaths {
         let text = file.bytes
         guard let root = try? YAML.read(text.span, variables: file.variables, limits: YAMLLimits()) else { return bytes }
         let changed = rewrite(root, key: "", map)
-        return changed == root && text == plain ? bytes : Array(YAML.write(changed).utf8)
+        let isUnchanged = changed == root && text == plain && YAML.storable(plain) == plain
+        return isUnchanged ? bytes : Array(YAML.write(changed).utf8)
     }
 
     private static func rewrite(_ node: YAMLNode, key: String, _ map: (String) -> String) -> YAMLNode {

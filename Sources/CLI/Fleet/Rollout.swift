@@ -74,17 +74,19 @@ struct Rollout {
         guard config.isForAll || !config.labels.isEmpty || !config.devices.isEmpty else {
             throw CommandFailure("no devices are selected; use --label, --device or --all")
         }
-        let text: String
+        let bytes: [UInt8]
         do throws(ConfigError) {
-            text = String(decoding: SavedText.utf8(try FileArgument.read(file, bytesMax: ConfigFile.bytesMax).bytes), as: UTF8.self)
+            bytes = SavedText.utf8(try FileArgument.read(file, bytesMax: ConfigFile.bytesMax).bytes)
         } catch {
             throw CommandFailure(error.message)
         }
         do {
-            _ = try PushedListeners(text: text, name: file)
+            _ = try PushedListeners(text: String(decoding: bytes, as: UTF8.self), name: file)
         } catch {
             throw CommandFailure("\(error)")
         }
+        // Devices store the text, and may run an older version.
+        let text = String(decoding: YAML.storable(bytes), as: UTF8.self)
         guard JSONValue.string(text).documentBytes.count <= PushedListeners.bytesMax else {
             throw CommandFailure("\(file): is too large; the limit is about \(PushedListeners.bytesMax / 1_024) KB")
         }

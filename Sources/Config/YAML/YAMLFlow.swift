@@ -19,7 +19,7 @@ extension YAMLReader {
         while true {
             try skipFlowSpace()
             if byte == UInt8(ascii: "]") { break }
-            items.append(try flowValue())
+            items.append(try flowValue(in: .flowList))
             try skipFlowSpace()
             if byte == UInt8(ascii: "]") { break }
             guard byte == UInt8(ascii: ",") else { throw flowFailure(closing: "]") }
@@ -52,7 +52,7 @@ extension YAMLReader {
                 if variable(from: colon) != .none { throw failure("the variable that is the value of \"\(name)\" is not set or empty") }
                 throw failure("the value of \"\(name)\" is missing; write null, or remove the key")
             }
-            try entries.add(YAMLEntry(key: name, at: place, value: try flowValue()), isMerge: isMerge)
+            try entries.add(YAMLEntry(key: name, at: place, value: try flowValue(in: .flowMap)), isMerge: isMerge)
             try skipFlowSpace()
             if byte == UInt8(ascii: "}") { break }
             guard byte == UInt8(ascii: ",") else { throw flowFailure(closing: "}") }
@@ -62,18 +62,18 @@ extension YAMLReader {
         return entries.merged
     }
 
-    private mutating func flowValue() throws(YAMLError) -> YAMLNode {
+    private mutating func flowValue(in surroundings: Surroundings) throws(YAMLError) -> YAMLNode {
         let first = at
         if let name = try anchor() {
             try skipFlowSpace()
-            return named(name, try flowValue())
+            return named(name, try flowValue(in: surroundings))
         }
-        var node = try flowContent()
+        var node = try flowContent(in: surroundings)
         if node.variable == .none { node.variable = variable(from: first) }
         return node
     }
 
-    private mutating func flowContent() throws(YAMLError) -> YAMLNode {
+    private mutating func flowContent(in surroundings: Surroundings) throws(YAMLError) -> YAMLNode {
         let start = position()
         switch byte {
         case UInt8(ascii: "["), UInt8(ascii: "{"):
@@ -82,12 +82,12 @@ extension YAMLReader {
             return try alias()
         case UInt8(ascii: "\""), UInt8(ascii: "'"):
             try count()
-            return YAMLNode(.scalar(text: try quoted(), isQuoted: true), at: start)
+            return YAMLNode(.scalar(text: try quotedValue(in: surroundings), isQuoted: true), at: start)
         case 0:
             throw failure("the text ends within brackets")
         default:
             try count()
-            return YAMLNode(.scalar(text: try plain(inFlow: true), isQuoted: false), at: start)
+            return YAMLNode(.scalar(text: try plainValue(in: surroundings), isQuoted: false), at: start)
         }
     }
 
@@ -99,11 +99,11 @@ extension YAMLReader {
             guard byte == UInt8(ascii: "\n") else { break }
             passLineEnd()
         }
-        try refuseMarker()
+        try refuseMark()
     }
 
     private func flowFailure(closing bracket: Character) -> YAMLError {
         if isAtEnd { return failure("the text ends within brackets") }
-        return failure("expected \",\" or \"\(bracket)\"; a text with spaces at a line's end, \":\" or brackets needs quotes")
+        return failure("expected \",\" or \"\(bracket)\"; a text with a line break, \":\" or brackets needs quotes")
     }
 }

@@ -1,7 +1,6 @@
 // Reads the part of YAML that configuration files use: block maps and lists, flow maps and lists, plain, quoted and block
-// scalars, comments, anchors and merge keys, one `---` at the start. Everything else (tags, several documents, directives,
-// complex keys, tabs as indentation, scalars over several lines that are not block scalars, duplicate keys) is refused with its
-// place and, where there is one, the way to write it instead.
+// scalars, comments, anchors and merge keys, and the marks around one document. Everything else (tags, several documents,
+// complex keys, tabs as indentation, duplicate keys) is refused with its place and, where there is one, the way to write it instead.
 //
 // Why our own: no library may be linked, and a full YAML reader is a large piece of surprising behaviour at the front of
 // a program. What is accepted here means the same to every YAML 1.1 and 1.2 reader; a test compares with one of them.
@@ -30,6 +29,14 @@ public enum YAML {
             throw variables.explaining(error)
         }
     }
+
+    /// The same document in the `stored` grammar. A text that needs no change keeps its comments, and an invalid one stays as it is.
+    package static func storable(_ text: [UInt8]) -> [UInt8] {
+        var stored = YAMLLimits()
+        stored.grammar = .stored
+        guard (try? read(text.span, limits: stored)) == nil, let root = try? read(text.span) else { return text }
+        return Array(write(root).utf8)
+    }
 }
 
 /// The cursor over one text. Block collections are read here, the other forms in extensions beside this file.
@@ -41,6 +48,8 @@ struct YAMLReader {
     var at = 0
     var line = 1
     var lineStart = 0
+    /// The column of the block map or list that holds the current value, or -1.
+    private(set) var holderIndent = -1
     private var depth = 0
     private var nodeCount = 0
     /// The values that have a name so far.
@@ -56,6 +65,12 @@ struct YAMLReader {
     }
 
     // MARK: The cursor
+
+    /// Lets the reader look ahead across lines, and come back.
+    var cursor: (at: Int, line: Int, lineStart: Int) {
+        get { (at, line, lineStart) }
+        set { (at, line, lineStart) = newValue }
+    }
 
     var byte: UInt8 { bytes[at] }
     var isAtEnd: Bool { bytes[at] == 0 }
@@ -154,21 +169,10 @@ struct YAMLReader {
                     throw failure("a tab is not allowed as indentation; use spaces")
                 }
             default:
-                try refuseMarker()
-                return
+                if isAtEndMark, limits.grammar == .current { return try passEnd() }
+                return try refuseMark()
             }
         }
-    }
-
-    /// Whether the cursor is at `---` or `...` at the start of a line.
-    private func isAtMarker(_ character: UInt8) -> Bool {
-        column == 0 && byte == character && bytes[at + 1] == character && bytes[at + 2] == character
-            && isBlank(at + 3)
-    }
-
-    func refuseMarker() throws(YAMLError) {
-        if isAtMarker(UInt8(ascii: "-")) { throw failure("a second document (\"---\") is not allowed; a file holds one") }
-        if isAtMarker(UInt8(ascii: ".")) { throw failure("the end mark \"...\" is not allowed; a file just ends") }
     }
 
     // MARK: Nodes
@@ -190,26 +194,12 @@ struct YAMLReader {
 
     /// The whole text.
     mutating func document() throws(YAMLError) -> YAMLNode {
-        while true {
-            skipSpaces()
-            if byte == UInt8(ascii: "#") { skipToLineEnd() }
-            guard byte == UInt8(ascii: "\n") else { break }
-            passLineEnd()
-        }
-        if isAtMarker(UInt8(ascii: "-")) {
-            at += 3
-            skipSpaces()
-            guard isLineOver else { throw failure("nothing may follow \"---\" on its line") }
-            try endLine()
-        } else {
-            try nextContent()
-        }
+        try passStart()
         if isAtEnd {
             var missing = YAMLNode(.scalar(text: "", isQuoted: false), at: position())
             if hasBlankVariable(from: 0) { missing.variable = .present }
             return missing
         }
-        if byte == UInt8(ascii: "%") { throw failure("directives (\"%\") are not supported; remove the line") }
         let root = try block(parentIndent: -1)
         guard isAtEnd else { throw failure("this line is indented less than the first one") }
         return root
@@ -315,14 +305,14 @@ struct YAMLReader {
 
     private func indentationFailure(after value: YAMLNode, expected indent: Int) -> YAMLError {
         if case .scalar = value.content {
-            return failure("unexpected indentation: a value ends with its line; for longer text use \"|\"")
+            return failure("unexpected indentation: align this line with the keys or items above, or put the whole value in quotes")
         }
         return failure("wrong indentation: \(column) spaces, but the items above have \(indent)")
     }
 
-    /// A value that is not a block map or list: the rest of the line, or a flow collection or block scalar that starts
-    /// there.
+    /// A value that is not a block map or list: a scalar, an alias or a flow collection.
     private mutating func value(parentIndent: Int) throws(YAMLError) -> YAMLNode {
+        holderIndent = parentIndent
         let start = position()
         let first = at
         var variable = YAMLNode.Variable.none
@@ -344,12 +334,12 @@ struct YAMLReader {
             try nextContent()
         case UInt8(ascii: "\""), UInt8(ascii: "'"):
             try count()
-            content = .scalar(text: try quoted(), isQuoted: true)
+            content = .scalar(text: try quotedValue(in: .block), isQuoted: true)
             variable = self.variable(from: first)
             try endLine()
         default:
             try count()
-            content = .scalar(text: try plain(inFlow: false), isQuoted: false)
+            content = .scalar(text: try plainValue(in: .block), isQuoted: false)
             variable = self.variable(from: first)
             try endLine()
         }

@@ -1,4 +1,4 @@
-// Keys and the scalars that end with their line: plain and quoted ones.
+// Keys, and one line of a plain or quoted scalar.
 
 extension YAMLReader {
     // MARK: Keys
@@ -9,7 +9,10 @@ extension YAMLReader {
         defer { at = start }
         switch byte {
         case UInt8(ascii: "\""), UInt8(ascii: "'"):
-            _ = try quoted()
+            let quote = byte
+            var text: [UInt8] = []
+            at += 1
+            guard try quotedLine(quote, into: &text) == .quote else { return false }
         case UInt8(ascii: "["), UInt8(ascii: "{"), UInt8(ascii: "|"), UInt8(ascii: ">"):
             return false
         default:
@@ -37,7 +40,7 @@ extension YAMLReader {
         let start = at
         let isQuoted = byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'")
         if byte == UInt8(ascii: ":") && (inFlow || isBlank(at + 1)) { throw failure("a key is missing before the \":\"") }
-        let name = isQuoted ? try quoted() : try plain(inFlow: inFlow, refusesColon: false)
+        let name = isQuoted ? try quotedKey() : try plain(inFlow: inFlow, refusesColon: false)
         if name.isEmpty { throw YAMLError("a key must not be empty", at: position(of: start)) }
         if at - start > limits.keyBytesMax {
             throw YAMLError("a key is longer than \(limits.keyBytesMax) bytes", at: position(of: start))
@@ -51,6 +54,11 @@ extension YAMLReader {
     /// character that has a meaning there. The cursor is left behind the text, before spaces.
     mutating func plain(inFlow: Bool, refusesColon: Bool = true) throws(YAMLError) -> String {
         try checkPlainStart(inFlow: inFlow)
+        return try plainText(inFlow: inFlow, refusesColon: refusesColon)
+    }
+
+    /// The same, whatever its first character.
+    mutating func plainText(inFlow: Bool, refusesColon: Bool) throws(YAMLError) -> String {
         let start = at
         var end = at
         scan: while true {
@@ -120,6 +128,8 @@ extension YAMLReader {
             if isBlank(at + 1) || (inFlow && Self.isFlowMark(bytes[at + 1])) {
                 throw failure("a list's item (\"- \") is not allowed here")
             }
+        case UInt8(ascii: ":") where inFlow && limits.grammar == .current && !isValueEnd(inFlow: true):
+            break
         case UInt8(ascii: "?"), UInt8(ascii: ":"):
             if inFlow || isBlank(at + 1) {
                 throw failure("a value can't start with \"\(Character(Unicode.Scalar(byte)))\" here; put it in quotes")
@@ -130,29 +140,46 @@ extension YAMLReader {
 
     // MARK: Quoted scalars
 
-    /// Reads a quoted scalar. The cursor is at its quote, and is left behind the closing one.
-    mutating func quoted() throws(YAMLError) -> String {
-        let quote = byte
+    /// What ends one line of a quoted scalar.
+    enum QuotedLineEnd { case quote, lineBreak, escapedLineBreak }
+
+    /// The cursor is at the key's quote, and is left behind the closing one.
+    private mutating func quotedKey() throws(YAMLError) -> String {
         let start = at
         var text: [UInt8] = []
         at += 1
+        guard try quotedLine(bytes[start], into: &text) == .quote else {
+            throw YAMLError("the quote is not closed on its line", at: position(of: start))
+        }
+        return String(decoding: text, as: UTF8.self)
+    }
+
+    /// Reads up to the line's end, or past the closing quote.
+    mutating func quotedLine(_ quote: UInt8, into text: inout [UInt8]) throws(YAMLError) -> QuotedLineEnd {
+        var trailingBlanks = 0
         while true {
+            let isSpace = isBlank(at)
             switch byte {
             case 0, UInt8(ascii: "\n"):
-                throw YAMLError(
-                    "the quote is not closed on its line; for text over several lines use \"|\"", at: position(of: start))
+                text.removeLast(trailingBlanks)
+                return .lineBreak
             case quote:
                 at += 1
                 // Only a single quote may be written twice to stand for itself.
-                guard quote == UInt8(ascii: "'"), byte == quote else { return String(decoding: text, as: UTF8.self) }
+                guard quote == UInt8(ascii: "'"), byte == quote else { return .quote }
                 text.append(quote)
                 at += 1
             case UInt8(ascii: "\\") where quote == UInt8(ascii: "\""):
+                if bytes[at + 1] == UInt8(ascii: "\n") {
+                    at += 1
+                    return .escapedLineBreak
+                }
                 try escape(into: &text)
             default:
                 text.append(byte)
                 at += 1
             }
+            trailingBlanks = isSpace ? trailingBlanks + 1 : 0
         }
     }
 

@@ -51,7 +51,7 @@ extension YAML {
 
     private static func inline(_ node: YAMLNode) -> String {
         switch node.content {
-        case .scalar(let text, let isQuoted): isQuoted ? self.text(text) : text
+        case .scalar(let text, let isQuoted): isQuoted || text.utf8.contains(UInt8(ascii: "\n")) ? self.text(text) : text
         case .list: "[]"
         case .map: "{}"
         }

@@ -84,6 +84,7 @@ public enum RevocationFile {
 
     private static func entries(_ file: ConfigFile) throws(ConfigError) -> [Revocation] {
         var limits = YAMLLimits()
+        limits.grammar = .stored
         limits.textBytesMax = bytesMax
         limits.nodesMax = 4 * countMax + 1
         let root: YAMLNode
