@@ -1,6 +1,7 @@
 # Alerts for Prometheus. The servers are the targets of the job `piko`, the agents those of the job `piko-agent` (as in prometheus.yaml beside
 # this); clusters that don't belong together need jobs of their own, or another label that tells them apart, in the `by (…)` of the rules.
 #
+# A critical alert means that the operator must act. What a user can cause, such as by closing a laptop, is at most a warning.
 # Each says in `action` what to do and in `document` where it is written. monitoring/tests.yaml has tests, and script/check-monitoring runs
 # them and checks that every metric and label exists on a live server.
 groups:
@@ -237,7 +238,7 @@ groups:
           sum by (job) (rate(piko_proxy_requests_total{status=~"5.."}[5m])) / sum by (job) (rate(piko_proxy_requests_total[5m])) > 0.05
           and sum by (job) (rate(piko_proxy_requests_total[5m])) > 1
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests of {{ $labels.job }} fail"
           description: "They are answered with a status of 500 or more: by services, or because of agents or nodes."
@@ -326,8 +327,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} nodes of {{ $labels.job }} can't be reached"
-          description: "At least one node can't reach them. After a minute they are forgotten, and this ends; PikoNodeDown or PikoNodesDisagree go on."
-          action: "`piko server status cluster nodes --status unreachable` says which. Look at the machine and at the network (UDP and TCP of the gossip port)."
+          description: "At least one node can't reach them. A member stays unreachable until it returns or is removed."
+          action: "`piko server status cluster nodes --status unreachable` says which. Look at the machine and at the network (UDP and TCP of the gossip port). If it is gone for good, run `piko nodes remove`."
           document: "docs/running-a-cluster.md#removing-a-node"
       - alert: PikoNodesDisagree
         expr: max by (job) (piko_cluster_nodes{status="active"}) != min by (job) (piko_cluster_nodes{status="active"})
@@ -389,7 +390,7 @@ groups:
       - alert: PikoAgentsLeft
         expr: sum by (job) (piko_upstreams_connected_upstreams) < 0.7 * sum by (job) (piko_upstreams_connected_upstreams offset 15m)
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: info}
         annotations:
           summary: "Agents of {{ $labels.job }} are gone"
           description: "{{ $value }} tunnels are connected, more than 30 % fewer than a quarter of an hour ago."

@@ -50,7 +50,7 @@ tests:
       - eval_time: 15m
         alertname: PikoRequestsFail
         exp_alerts:
-          - exp_labels: {severity: critical, job: piko}
+          - exp_labels: {severity: warning, job: piko}
             exp_annotations:
               summary: "10% of the requests of piko fail"
               description: "They are answered with a status of 500 or more: by services, or because of agents or nodes."
@@ -122,7 +122,7 @@ tests:
       - eval_time: 25m
         alertname: PikoAgentsLeft
         exp_alerts:
-          - exp_labels: {severity: warning, job: piko}
+          - exp_labels: {severity: info, job: piko}
             exp_annotations:
               summary: "Agents of piko are gone"
               description: "10 tunnels are connected, more than 30 % fewer than a quarter of an hour ago."
