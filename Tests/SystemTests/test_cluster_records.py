@@ -239,11 +239,12 @@ def test_the_records_key_keeps_holders_of_the_gossip_key_out(start):
     assert b"already" in records.call(a, call_secret(GOSSIP_KEY, key), b"records-key", b"k" * 64)
     assert push(a, call_secret(GOSSIP_KEY, key), record("bob")) == STORED
     c = start("c", a)
-    assert (ready(c)["state"], ready(c)["records"]) == ("isolated", 0)
-    wait_until(lambda: "records.key" in problems(c), 15 * SLOW, c.tail)
+    wait_until(lambda: f"serves nobody; copy the records key of a running node to {c.state}" in problems(c), 15 * SLOW, c.tail)
+    assert get(c, "/ready").status == 503
     shutil.copy(a.state / "records.key", c.state)
     d = start("d", a, environment={"PIKO_RECORDS_KEY_FILE": str(a.state / "records.key")})
-    agree([a, b, c, d], 2)
+    agree([a, b, c, d], 2, timeout=20)
+    assert ready(c)["state"] == "caught_up"
 
 
 def test_a_damaged_key_admits_nobody(start, tmp_path):

@@ -19,8 +19,8 @@ final class RecordStore: ReplicaHost {
     struct Standing: Equatable {
         var progress = Progress.catchingUp
         var hasMetPeer = false
-        /// The node has a cluster's keys, but has never had its records. It would admit revoked tokens, so it serves nobody.
-        var lacksFirstCopy = false
+        /// Set if the node belongs to a cluster, but has never had its records. It would admit revoked tokens, so it serves nobody.
+        var firstCopyWait: FirstCopyWait.Reason?
         /// The node has lost access rules with its file, so it refuses all visitors.
         var areRulesLost = false
         var peers: [String] = []
@@ -30,6 +30,7 @@ final class RecordStore: ReplicaHost {
         var unshared: [String] = []
         var roster = Roster()
 
+        var lacksFirstCopy: Bool { firstCopyWait != nil }
         /// The nodes that were last known to run version 0.4.0 or older, whether or not they are live.
         var formerVersions: [String] { roster.nodes(without: .members) }
         var members: [String] { peers + olderNodes + unreachable + unshared }

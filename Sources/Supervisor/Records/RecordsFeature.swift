@@ -22,6 +22,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private let report: RecordsReport
     /// Nil while the feature does not run.
     private var started: Instant?
+    private var firstCopyWait = FirstCopyWait()
     private var nextAnnouncement = Instant(nanoseconds: 0)
     private lazy var follower = CallbackTimer(parts.loop) { [unowned self] in follow() }
     private lazy var announcer = CallbackTimer(parts.loop) { [unowned self] in announce() }
@@ -119,7 +120,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
             }
         }
         store.replica.setPeers(digests)
-        standing.lacksFirstCopy = lacksFirstCopy
+        standing.firstCopyWait = reasonToWait(standing)
         standing.areRulesLost = store.log.areRulesLost
         if standing.areRulesLost != store.standing.areRulesLost { report.lossChanged() }
         standing.progress = standing.lacksFirstCopy ? .catchingUp : progress(standing)
@@ -130,8 +131,38 @@ final class RecordsFeature: NodeFeature, OperationSource {
         announceSoon()
     }
 
+    private var searchTime: Duration { min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout) }
+
+    private func reasonToWait(_ standing: RecordStore.Standing) -> FirstCopyWait.Reason? {
+        let reason = factsOfEmptyStart(standing).flatMap { firstCopyWait.reason($0) }
+        guard awaitsPromisedCopy, reason != .otherKeys else { return reason }
+        let isPulling = store.replica.peers.contains { pull(from: $0) == .pending }
+        return isPulling || cluster()?.join.holdsReadiness != false ? .searching : .noTransfer
+    }
+
+    /// Nil unless the node is starting without records.
+    private func factsOfEmptyStart(_ standing: RecordStore.Standing) -> FirstCopyWait.Facts? {
+        guard store.holdsReadiness, hasClusterKey, let cluster = cluster(), let started else { return nil }
+        // A revocation applies even while the node waits, but is no copy of the cluster's records.
+        if store.isInUse, !store.startedEmpty || standing.hasMetPeer { return nil }
+        var facts = FirstCopyWait.Facts()
+        facts.hasDomain = !lifecycle.setup.config.server.domain.isEmpty
+        facts.lacksKey = store.key == nil && store.whyWritesWouldNotLast == nil
+        for peer in store.replica.peers { facts.peers[peer.name] = pull(from: peer) }
+        facts.hasMetMember = standing.hasMetPeer && !store.members.isEmpty
+        facts.awaitsJoin = cluster.join.holdsReadiness
+        facts.isEarly = parts.loop.now - started < searchTime
+        return facts
+    }
+
+    private func pull(from peer: Replica.Peer) -> FirstCopyWait.Pull {
+        guard let failure = peer.failure else { return peer.wasPulled ? .done : .pending }
+        let isKeyUnusable = store.key == nil && store.keyring.failure != nil
+        return isKeyUnusable || failure == CallFailure.otherKeys.description ? .otherKeys : .failed
+    }
+
     /// `invite-node` writes records of settings before it prints a token, so every copy has them. So does a restore into a pod.
-    private var lacksFirstCopy: Bool {
+    private var awaitsPromisedCopy: Bool {
         guard store.progress == .catchingUp, store.map.count(of: .settings) == 0 else { return false }
         if Self.beginsWithBackup { return store.map.count(of: .node) == 0 }
         return !lifecycle.setup.config.cluster.join.isEmpty && lifecycle.setup.config.hasStoredClusterKey
@@ -140,24 +171,16 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private func progress(_ standing: RecordStore.Standing) -> RecordStore.Progress {
         guard !store.isCaughtUp, hasClusterKey, let cluster = cluster(), let started else { return .caughtUp }
         let waited = parts.loop.now - started
-        let searchTime = min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout)
         var awaited = store.replica.peers.filter { !$0.wasPulled && $0.failure == nil }
         // A hanging member that has announced nothing new must not delay a start.
         if standing.hasMetPeer, waited >= searchTime { awaited.removeAll { $0.digest == store.map.digest } }
         if !awaited.isEmpty || store.recovery.awaitsAnswer, waited < Self.catchUpTimeMax { return store.progress }
         if standing.hasMetPeer { return .caughtUp }
-        if isNewPodWithWrongKey { return store.progress }
         let expectsNobody = formerPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
         // A member that had stopped may have come back while this node was down.
         if waited < searchTime, standing.roster.others.contains(where: { $0.hasRecord && $0.state == .stopped }) { return store.progress }
         if standing.peers.isEmpty, expectsNobody || !standing.olderNodes.isEmpty { return .caughtUp }
         return cluster.join.holdsReadiness || waited < searchTime ? store.progress : .isolated
-    }
-
-    /// Such a pod knows no user and would refuse every invite. A pod that has had the records may start, so that the key can be changed.
-    private var isNewPodWithWrongKey: Bool {
-        guard RecordsKeyring.givenPath != nil, !lifecycle.setup.config.server.domain.isEmpty, !store.isInUse else { return false }
-        return store.replica.peers.contains { $0.failure == CallFailure.otherKeys.description }
     }
 
     private func announceSoon() {
@@ -200,7 +223,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
-        if store.standing.lacksFirstCopy { return RecordsReport.noFirstCopy }
+        if let reason = store.standing.firstCopyWait { return self.report.advice(for: reason) }
         if store.log.areRulesLost, !TrialReport(json: report).supports(.ruleMark) {
             return "the other version would serve visitors without the lost access rules; see piko server status problems"
         }

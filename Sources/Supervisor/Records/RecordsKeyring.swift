@@ -29,7 +29,7 @@ final class RecordsKeyring {
         calls.serve(Self.service) { [unowned self] request, sender, reply in take(request, from: sender) { reply(Array(($0 ?? "").utf8)) } }
     }
 
-    private var path: String? { Self.givenPath ?? (folder.path().isEmpty ? nil : "\(folder.path())/\(RecordsKey.fileName)") }
+    var path: String? { Self.givenPath ?? (folder.path().isEmpty ? nil : "\(folder.path())/\(RecordsKey.fileName)") }
 
     /// An unreadable key closes all calls: falling back to the gossip key would admit its holders.
     func secrets(_ config: ServerConfig) -> Result<[[UInt8]], CallFailure> {

@@ -16,10 +16,6 @@ final class RecordsReport {
     private var since: [String: UInt64] = [:]
     private var hasMentionedKey = false
 
-    static let noFirstCopy = """
-        this node has never had the cluster's records, so it serves nobody; let it reach another node's gossip port by TCP and UDP, \
-        or restore a backup
-        """
     /// Gossip notices a dead node sooner, and reports it itself.
     private static let peerPatienceSeconds: UInt64 = 5
 
@@ -49,6 +45,19 @@ final class RecordsReport {
             start a node that has them; or stop the server, move \(folder) away, and run `piko server restore FILE --server.state-dir \
             \(folder)`; or invite your users again, add the rules with piko rules add, and then run `rm \(store.log.markPath)`
             """
+    }
+
+    /// Why a node without the cluster's records serves nobody, and what to do.
+    func advice(for reason: FirstCopyWait.Reason) -> String {
+        let keyPath = store.keyring.path ?? RecordsKey.fileName
+        let steps =
+            switch reason {
+            case .searching: "wait until it has reached another node"
+            case .noAnswer: "start a node in cluster.join, or correct that list and reload; to begin a new cluster, list only this node"
+            case .noTransfer: "let it reach another node's gossip port by TCP and UDP, or restore a backup"
+            case .otherKeys: "copy the records key of a running node to \(keyPath), readable by the server's user, or restore a backup"
+            }
+        return "this node has never had the cluster's records, so it serves nobody; \(steps)"
     }
 
     /// Notes when faults begin.
@@ -86,9 +95,9 @@ final class RecordsReport {
         if let advice = keyAdvice, store.isInUse {
             add("no key", .warning, "only the cluster key, which workers also hold, protects the cluster's records; \(advice)")
         }
-        let isPulling = store.replica.peers.contains { !$0.wasPulled && $0.failure == nil }
-        if store.standing.lacksFirstCopy, calls.cluster()?.join.holdsReadiness == false, !isPulling {
-            add("first copy", .critical, Self.noFirstCopy)
+        if let reason = store.standing.firstCopyWait, reason != .searching {
+            // Nodes that boot together wait for each other, and that wait ends by itself.
+            add("first copy", reason == .noAnswer ? .warning : .critical, advice(for: reason))
         }
         if store.progress == .isolated {
             var advice = "check cluster.join"
