@@ -16,6 +16,8 @@ extension ServerConfig {
         public var join: [String] = []
         public var joinTimeout = Duration.seconds(60)
         public var readyTimeout = Duration.seconds(5)
+        /// Whether `joinTimeout` replaces `readyTimeout` for a node without records. A domain sets it, unless `ready_timeout` is given.
+        var emptyNodeAwaitsJoin = false
         public var abortsIfJoinFails = true
         public var gossip = Gossip()
 
@@ -27,11 +29,15 @@ extension ServerConfig {
             cluster.join = new.join
             cluster.joinTimeout = new.joinTimeout
             cluster.readyTimeout = new.readyTimeout
+            cluster.emptyNodeAwaitsJoin = new.emptyNodeAwaitsJoin
             cluster.abortsIfJoinFails = new.abortsIfJoinFails
             cluster.gossip.secretKeys = new.gossip.secretKeys
             cluster.gossip.secretKeyFiles = new.gossip.secretKeyFiles
             return cluster
         }
+
+        /// How long a starting node waits for a node of `join` before it serves anyway.
+        public func readinessWait(hasRecords: Bool) -> Duration { emptyNodeAwaitsJoin && !hasRecords ? joinTimeout : readyTimeout }
 
         /// The addresses to join, each with its port; `port` is for those that name none.
         public func joinAddresses(defaultPort port: UInt16) -> [BindAddress] {
@@ -100,8 +106,9 @@ extension ServerConfig.Cluster {
             Setting(
                 "ready_timeout", \.readyTimeout, check: Rule.notNegative,
                 """
-                How long a starting node waits for a node in cluster.join before it reports ready anyway. Raise it to \
-                cluster.join_timeout if the DNS name also lists nodes that are not ready yet.
+                How long a starting node waits for a node in cluster.join before it reports ready anyway. With server.domain, the \
+                default for a node without records is cluster.join_timeout. Use that value too if the DNS name also lists nodes that \
+                are not ready yet.
                 """),
             Setting(
                 "abort_if_join_fails", \.abortsIfJoinFails,

@@ -226,7 +226,7 @@ def test_a_stopped_server_imports_changes_and_lost_state_admits_nobody(team: Tea
     node.revoke("old")
     node.stop()
     shutil.rmtree(node.state)
-    node.flags += ["--cluster.join", f"127.0.0.1:{free_port()}", "--cluster.abort-if-join-fails=false"]
+    node.flags += ["--cluster.join", f"127.0.0.1:{free_port()}", "--cluster.abort-if-join-fails=false", "--cluster.ready-timeout", "1s"]
     node.start()
     node.server.expected_errors.append("join|records")
     assert not node.admits(ada, "ada") and not node.admits(old, "old")

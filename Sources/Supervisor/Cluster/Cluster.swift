@@ -231,8 +231,8 @@ final class Cluster {
         if isDraining != owner.isLeaving { setDraining(owner.isLeaving) }
         handle(.timer)
         book.start()
-        join.start(
-            timeout: config.cluster.joinTimeout, readyTimeout: config.cluster.readyTimeout, isNeeded: config.cluster.abortsIfJoinFails)
+        let readyTimeout = config.cluster.readinessWait(hasRecords: records.isInUse)
+        join.start(timeout: config.cluster.joinTimeout, readyTimeout: readyTimeout, isNeeded: config.cluster.abortsIfJoinFails)
         rebalance?.start()
     }
 
