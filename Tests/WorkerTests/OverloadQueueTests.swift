@@ -73,20 +73,19 @@ import Testing
 
     @Test func newConnectionsGetIdleTurnsAndABoundedShareOfBusyOnes() {
         // What 64 equal turns admit. `sorts`: how many connections are sorted for each admitted one.
-        let rows: [(events: Int, requests: Int, isSecure: Bool, sorts: Int, admitted: Int)] = [
-            (0, 0, true, 16, 64),
-            (0, 0, false, 0, 256),
-            (1, 0, true, 0, 1),
-            (32, 16, true, 0, 32),
-            (1, 16, true, 0, 32),
-            (32, 16, true, 16, 8),
-            (.max, 0, true, 0, 256),
+        let rows: [(requests: Int, isSecure: Bool, sorts: Int, admitted: Int)] = [
+            (0, true, 16, 64),
+            (0, false, 0, 256),
+            (1, true, 0, 2),
+            (16, true, 0, 32),
+            (16, true, 16, 8),
+            (1 << 20, true, 0, 256),
         ]
         for row in rows {
             var share = IntakeShare()
             var admitted = 0
             for _ in 0..<64 {
-                share.beginTurn(events: row.events, requests: row.requests)
+                share.beginTurn(requests: row.requests)
                 while share.hasCredit {
                     share.admitted(withHandshake: row.isSecure)
                     admitted += 1

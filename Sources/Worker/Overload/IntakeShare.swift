@@ -1,6 +1,6 @@
 // Queued connections get a worker's idle turns, and about a quarter of its busy ones. It counts work, so it holds at any CPU quota. Pure.
 
-/// One credit for sorting and admitting, counted in events of the loop. So the more clients dial, the fewer get a handshake.
+/// One credit for sorting and admitting, earned by requests. So the more clients dial, the fewer get a handshake.
 struct IntakeShare {
     private static let price = (sort: 12, plain: 16, secure: 64)
     private static let creditMax = 256
@@ -9,9 +9,9 @@ struct IntakeShare {
 
     var hasCredit: Bool { credit > 0 }
 
-    /// Takes the work since the last turn. A request makes two events, unless it shares its connections.
-    mutating func beginTurn(events: Int, requests: Int) {
-        let work = min(max(events, 2 * requests), Self.creditMax)
+    /// Takes the requests that have started since the last turn. Transfers don't count: one download would leave no turn idle.
+    mutating func beginTurn(requests: Int) {
+        let work = min(2 * requests, Self.creditMax)
         credit = work == 0 ? Self.price.secure : min(credit, 0) + work
     }
 
