@@ -371,6 +371,19 @@ def test_held_requests_alone_make_memory_short(start, share, stack):
     wait_until(lambda: window_grows(node, fields=never_held), PATIENCE, "windows grow again", every=0.1)
 
 
+def test_a_crowd_that_fills_the_gate_gets_no_neighbour_refused(start, share, stack):
+    node = start()
+    share(node, BUSY, CALM)
+    neighbour = stack.enter_context(browser(node))
+
+    def crowd_is_refused():
+        send_page_requests(stack, node, "/slow/600000")
+        return counted(node, "requests_refused") > 90
+
+    wait_until(crowd_is_refused, PATIENCE, "refusals for the crowd")
+    wait_started(neighbour, ["/slow/100"] * 60, host=CALM)
+
+
 def test_new_browsers_get_their_turn_while_the_budget_is_reserved(start, share, stack):
     node = start()
     share(node, BUSY)

@@ -28,7 +28,7 @@ final class StreamAdmission: AfterTurn {
     private var bufferingStreams: [ObjectIdentifier: Int] = [:]
     private var surplus = 0
     /// The sum of all gates. It counts as reserved.
-    private(set) var heldRequestBytes = 0 { didSet { counters[.reservedBytes] += heldRequestBytes - oldValue } }
+    private var held = HeldBytes()
     private lazy var timer = CallbackTimer(loop) { [unowned self] in reviewAll() }
 
     init(_ port: ProxyPort, memory: MemoryGuard) {
@@ -38,6 +38,10 @@ final class StreamAdmission: AfterTurn {
         counters = port.telemetry.counters
     }
 
+    var heldRequestBytes: Int { held.total }
+
+    private var activeEndpoints: Int { max(reservingEndpoints, memory.bufferedByEndpoint.count) }
+
     private var outlook: MemoryOutlook {
         var outlook = MemoryOutlook(level: memory.level, reserved: counters[.reservedBytes], surplus: surplus, held: heldRequestBytes)
         outlook.level.others = memory.siblings.reduce(0) { $0 + $1[.bufferedBytes] }
@@ -45,7 +49,10 @@ final class StreamAdmission: AfterTurn {
         return outlook
     }
 
-    private var mayHoldMore: Bool {
+    /// Another endpoint's crowd must not get a modest one refused. Reservations don't count here, since a page of small files has many.
+    private func mayHoldMore(for endpoint: Endpoint) -> Bool {
+        let buffered = memory.bufferedByEndpoint[endpoint.name, default: 0]
+        if held.isModest(endpoint.name, buffering: buffered, among: activeEndpoints, at: memory.level) { return true }
         let outlook = outlook
         return outlook.level.adding(0, others: outlook.reservedByOthers).hasRoom(besideHeldRequests: heldRequestBytes)
     }
@@ -53,7 +60,7 @@ final class StreamAdmission: AfterTurn {
     /// `ignored`: reservations that don't count.
     private func isModest(_ endpoint: Endpoint, ignoring ignored: Int = 0) -> Bool {
         let bytes = (endpoint.reservations - ignored) * Self.reservationBytes + memory.bufferedByEndpoint[endpoint.name, default: 0]
-        return memory.level.isModest(bytes, among: max(reservingEndpoints, memory.bufferedByEndpoint.count))
+        return memory.level.isModest(bytes, among: activeEndpoints)
     }
 
     /// Whether the window of the client's upload may grow although memory is short.
@@ -75,10 +82,10 @@ final class StreamAdmission: AfterTurn {
         }
         if client.isLongLived { return false }
         // A connection's first request may find a place at once.
-        guard connection.gate.heldSince == nil || mayHoldMore else { throw port.overload.refusal(for: .memory) }
-        let before = connection.gate.heldRequestBytes
-        connection.gate.hold(client, for: endpoint.name, at: loop.now)
-        heldRequestBytes += connection.gate.heldRequestBytes - before
+        guard connection.gate.heldSince == nil || mayHoldMore(for: endpoint) else { throw port.overload.refusal(for: .memory) }
+        let bytes = connection.gate.hold(client, for: endpoint.name, at: loop.now)
+        held.add(bytes, for: endpoint.name)
+        counters[.reservedBytes] += bytes
         counters.count(overload: .requestsHeld)
         holding[ObjectIdentifier(connection)] = connection
         review(connection)
@@ -174,12 +181,14 @@ final class StreamAdmission: AfterTurn {
     }
 
     private func release(_ connection: HTTP2Client, places: (ProxyConnection) -> Int?) {
-        let before = connection.gate.heldRequestBytes
-        connection.gate.release(connection, places: places) { ticket in
+        let released = connection.gate.release(connection, places: places) { ticket in
             if let client = ticket.client, let endpoint = client.request.target.endpoint { reserve(for: client, at: endpoint) }
             ticket.resume()
         }
-        heldRequestBytes += connection.gate.heldRequestBytes - before
+        for request in released {
+            held.remove(request.bytes, for: request.endpoint)
+            counters[.reservedBytes] -= request.bytes
+        }
         guard connection.gate.heldSince == nil else { return }
         holding[ObjectIdentifier(connection)] = nil
         if exchange(&connection.gate.isInLine, with: false) { line.removeAll { $0 === connection } }

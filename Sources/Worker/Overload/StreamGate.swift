@@ -10,6 +10,8 @@ import PikoTransport
 
 /// The held requests of one HTTP/2 connection.
 final class StreamGate {
+    typealias Request = (ticket: Ticket, endpoint: String, bytes: Int)
+
     /// How long a request keeps its place without holding bytes, or with a closed window.
     private static let placeTime = Duration.seconds(1)
     /// What a request's objects take. Its head is kept twice besides.
@@ -20,49 +22,55 @@ final class StreamGate {
     var history = ResponseHistory()
     /// Whether the connection waits for its turn at `StreamAdmission`.
     var isInLine = false
-    private var held: [(ticket: Ticket, endpoint: String, bytes: Int)] = []
-    /// The memory of the held requests.
-    private(set) var heldRequestBytes = 0
+    private var held: [Request] = []
     /// When something ahead of the held requests last moved.
     private var progress = (mark: UInt64(0), since: Instant.never)
     /// Since when requests are held without a break.
     private(set) var heldSince: Instant?
 
-    func hold(_ client: ProxyConnection, for endpoint: String, at now: Instant) {
+    /// Returns the memory that the request takes while it is held.
+    func hold(_ client: ProxyConnection, for endpoint: String, at now: Instant) -> Int {
         if heldSince == nil {
             heldSince = now
             progress.since = now
         }
         let bytes = Self.requestBytes + 2 * client.keptBytes
         held.append((Ticket(client), endpoint, bytes))
-        heldRequestBytes += bytes
+        return bytes
     }
 
     /// Starts the requests for which there is a place. `places`: nil if memory is no longer short.
-    func release(_ connection: HTTP2Client, places: (ProxyConnection) -> Int?, start: (Ticket) -> Void) {
+    /// Returns the requests that are held no longer.
+    func release(_ connection: HTTP2Client, places: (ProxyConnection) -> Int?, start: (Ticket) -> Void) -> [Request] {
         let now = connection.port.context.loop.now
         var (taken, mark) = Self.survey(connection, at: now)
         mark &+= connection.backlog?.progress ?? 0
         if mark != progress.mark { progress = (mark, now) }
         let limit = connection.port.context.settings.responseTimeout
         var full: Set<String> = []
+        var released: [Request] = []
         for request in exchange(&held, with: []) {
-            guard let client = request.ticket.client else { continue }
+            guard let client = request.ticket.client else {
+                released.append(request)
+                continue
+            }
             let allowed = full.contains(request.endpoint) ? 0 : places(client)
             let hasPlace = allowed.map { !connection.isCongested && taken[request.endpoint, default: 0] < $0 } ?? true
             if hasPlace {
                 taken[request.endpoint, default: 0] += 1
                 progress.since = now
+                released.append(request)
                 start(request.ticket)
             } else if limit > .zero, now - progress.since >= limit {
+                released.append(request)
                 request.ticket.refuse(for: .memory)
             } else {
                 full.insert(request.endpoint)
                 held.append(request)
             }
         }
-        heldRequestBytes = held.reduce(0) { $0 + $1.bytes }
         if held.isEmpty { heldSince = nil }
+        return released
     }
 
     /// The places that each endpoint has taken, and a number that changes when those streams move.
