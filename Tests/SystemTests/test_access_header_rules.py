@@ -1,4 +1,4 @@
-"""A rule that only sets response headers closes no TCP, TLS or UDP endpoint."""
+"""Header rules: which endpoints they close for TCP, TLS and UDP, and what they do to the headers that Piko generates."""
 # ruff: noqa: F811
 
 import pytest
@@ -41,3 +41,36 @@ def test_streams_pass_at_each_node(clusters, real_agent, service, echo):
         # A stream would lead around these rules.
         for name in ("hiding", "telling"):
             assert verdict(ask(node, name, "GET", f"/_piko/v1/tcp/{name}", RAW)) == (403, "wrong_kind")
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+def test_no_hop_generates_a_trace_header_that_a_rule_removes_or_sets(clusters, real_agent, service):
+    brought = {"traceparent": f"00-{'1' * 32}-{'2' * 16}-01", "tracestate": "a=b", "x-request-id": "mine"}
+    edits = {
+        "none": {"remove": ["Traceparent", "X_Request_ID"]},
+        "id": {"remove": ["traceparent"]},
+        "trace": {"set": {"X-Request-Id": "a rule's"}},
+        "both": {"remove": ["X-Other"]},
+    }
+    config = rules(*({"match": name, "request_headers": edit} for name, edit in edits.items()))
+    nodes = []
+    for _ in range(2):
+        nodes.append(clusters.node(join=nodes[:1], arguments=CLUSTER_KEY, config=config))
+    recorder = agents.Recorder()
+    port = service(recorder).port
+    for name in edits:
+        real_agent(nodes[0].upstream, "http", name, port)
+    wait_until(lambda: set(edits) <= set(endpoints(nodes[1], nodes[0].id) or ()), 20 * SLOW)
+
+    def seen(node, name, headers):
+        assert ask(node, name, headers=list(headers.items())).status == 200
+        return [recorder.requests[-1].all(header) for header in brought]
+
+    parent, state, own = ([value] for value in brought.values())
+    for node in nodes:
+        assert seen(node, "none", brought) == seen(node, "none", {}) == [[], [], []]
+        assert seen(node, "id", brought) == [[], [], own]
+        assert seen(node, "trace", brought) == [parent, state, ["a rule's"]]
+        assert seen(node, "both", brought) == [parent, state, own]
+        for name, counts in ("id", [0, 0, 1]), ("trace", [1, 0, 1]), ("both", [1, 0, 1]):
+            assert [len(values) for values in seen(node, name, {})] == counts

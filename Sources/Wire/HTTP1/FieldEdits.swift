@@ -10,6 +10,8 @@ public struct FieldEdits: Sendable {
     public var added: [UInt8] = []
     /// More lines, which name the visitor. They are kept apart so that all requests of a session can share them.
     public var identity: [UInt8] = []
+    /// The headers that a rule sets or removes. No hop generates them.
+    public var ruledTrace: TraceFields = []
 
     public init() {}
 

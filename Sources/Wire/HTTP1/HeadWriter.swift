@@ -111,6 +111,7 @@ public enum HeadWriter {
             output.append("\r\n")
         }
         let marksPass = rewrite.countsAsPass && head.contains(.xForwardedFor)
+        let ruled = rewrite.edits?.ruledTrace ?? []
         copyFields(head, bytes, without: rewrite.edits?.dropped ?? [], into: &output) { field in
             switch field.known {
             case .other: !field.isConnectionNamed
@@ -126,7 +127,7 @@ public enum HeadWriter {
             case .xPikoReplay: rewrite.keepsReplay
             case .upgrade: rewrite.connection == .upgrade
             case .expect: head.expectContinue
-            case .traceparent, .tracestate, .xRequestID: !field.isConnectionNamed && rewrite.trace?.keeps(field.known) ?? true
+            case .traceparent, .tracestate, .xRequestID: !field.isConnectionNamed && rewrite.trace?.keeps(field.known, ruled: ruled) ?? true
             default: !field.isConnectionNamed && !field.known.isHopByHop
             }
         }
@@ -140,7 +141,7 @@ public enum HeadWriter {
             output.append(edits.identity.span)
         }
         output.append(rewrite.fields.span)
-        rewrite.trace?.writeFields(into: &output)
+        rewrite.trace?.writeFields(without: ruled, into: &output)
         if rewrite.forward { output.append("x-piko-forward: true\r\n") }
         if head.acceptsTrailers { output.append("TE: trailers\r\n") }
         writeFraming(rewrite.framing, into: &output)

@@ -108,6 +108,7 @@ final class EndpointPolicy {
     let addedLines: [UInt8]
     /// The names of those lines, whose values no log shows.
     let hiddenNames: [String]
+    let ruledTrace: TraceFields
     let droppedResponseNames: [[UInt8]]
     let addedResponseLines: [UInt8]
     /// The Set-Cookie lines of a tenant's rule. They are checked as those of its service are.
@@ -139,7 +140,10 @@ final class EndpointPolicy {
         pinsClient = configs.contains { $0.hasForwardAuth || $0.requestRateMax > 0 }
         bodyBytesMax = configs.map(\.bodyBytesMax).filter { $0 > 0 }.min()
         timeout = configs.map(\.timeout).first { $0 > .zero }
-        droppedNames = rules.flatMap { $0.request.dropped + $0.copied }
+        ruledTrace = TraceFields(among: rules.flatMap(\.request.dropped))
+        // A tracestate means nothing without its traceparent.
+        let orphans = ruledTrace.contains(.parent) ? [FieldEdits.name("tracestate")] : []
+        droppedNames = rules.flatMap { $0.request.dropped + $0.copied } + orphans
         addedLines = Self.lines(rules.map { $0.isForOwner ? $0.request : $0.request.withoutValues }).flatMap(\.self)
         hiddenNames = configs.flatMap(\.requestHeaders.setNames)
         droppedResponseNames = rules.flatMap(\.response.dropped)

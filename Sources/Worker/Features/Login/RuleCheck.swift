@@ -55,6 +55,7 @@ struct RuleCheck {
         if let timeout = policy.timeout { ExchangeRules.limit(client, responseTimeout: timeout) }
         if head.isChunked { ExchangeRules.drop(client, requestTrailers: TrailerFilter(names: policy.droppedNames)) }
         var edits = FieldEdits()
+        edits.ruledTrace = policy.ruledTrace
         let isClient = !origin.isOurs && !origin.isCheck
         let cookie = strip(head, bytes, names: isClient ? policy.droppedNames : [], policy, into: &edits)
         let proof = VisitProof.read(head, bytes, origin, port.hopProof)
