@@ -4,8 +4,10 @@ import json
 
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from peer.http1 import wait_until
 from support.acme_ca import pem
-from support.joined import DOMAIN, joined  # noqa: F401
+from support.domain import succeeds
+from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
 from support.python_client import PythonLaptop
 
 NEW = "new.localhost"
@@ -55,3 +57,31 @@ def test_a_locked_out_agent_learns_why(joined, program, tmp_path):  # noqa: F811
     hint = agent.wait_log("connect failed")["hint"]
     assert "upstream.host" in hint and "8001" not in hint
     assert f"no longer {DOMAIN}" in PythonLaptop(tmp_path).run("login", url, "--ca", cluster.ca.file, "--token", invite).stderr
+
+
+def test_the_manuals_steps_keep_the_old_names_at_every_node(joined, program, service):  # noqa: F811
+    cluster = joined(1, acme=True)
+    first = cluster.nodes[0]
+    # With the Debian package, a joined node has the domain in its own file.
+    second = cluster.join("--domain", DOMAIN)
+    succeeds("tenants", "put", "acme", *first.control)
+    agent, client = (succeeds("tenants", "token", "acme", *role, *first.control).strip() for role in ([], ["--client"]))
+
+    flags = ["--domain", NEW, "--upstream.host", DOMAIN, "--acme.names", f"forward.{DOMAIN}"]
+    for node, words in (first, cluster.first_words), (second, second.flags):
+        node.server.stop()
+        node.start(*words, *flags)
+    cluster.settle()
+    done = first.apply({"server.domain": NEW, "upstream.host": DOMAIN, "acme.names": [f"forward.{DOMAIN}"]})
+    assert done.returncode == 0, done.stdout + done.stderr
+
+    def certificates(node):
+        return {row["name"]: row["state"] for row in node.status("certificates")["certificates"]}
+
+    names = [DOMAIN, f"forward.{DOMAIN}", f"forward.{NEW}"]
+    for node in cluster.nodes:
+        wait_until(lambda node=node: all(certificates(node).get(name) == "valid" for name in names), DEADLINE, lambda: certificates(first))
+    program("agent", "http", "web", service().port, *second.agent_flags(agent), "--connect.tenant-id", "acme").wait_log("^connected")
+    headers = [("x-piko-authorization", f"Bearer {client}"), ("x-piko-tenant-id", "acme"), ("x-piko-endpoint", "web")]
+    wait_until(lambda: first.get(f"forward.{NEW}", headers=headers).status == 200, DEADLINE)
+    assert first.get(f"forward.{DOMAIN}", headers=headers).status == 404
