@@ -14,6 +14,7 @@ from support.domain import DEADLINE
 pytestmark = abilities.USER_NAMESPACES.needed
 
 SYSTEMCTL = """#!/bin/sh
+if [ "$4" = ActiveState ]; then cat state 2>/dev/null; fi
 [ "$1" = start ] || exit 0
 mkdir "/run/${2%.service}" && echo '{"state": "online"}' >"/run/${2%.service}/report.json"
 """
@@ -67,3 +68,18 @@ def test_replicas_and_other_servers_tenants_and_endpoints_are_installed(install)
     for number, share in enumerate(shares):
         done = install(f"--name share{number} http {share}")
         assert done.returncode == 0, done.stderr
+
+
+def test_only_the_same_running_share_may_be_installed_again(install, tmp_path):
+    share = f"http blog 3000 {PASSWORD}"
+    assert json.loads(install(f"--json {share}").stdout)["changed"]
+    before = {path: path.stat().st_mtime_ns for path in (tmp_path / "etc/system").iterdir()}
+    (tmp_path / "state").write_text("active")
+    assert "already installed and running" in install(share).stdout
+    again = json.loads(install(f"--json {share}").stdout)
+    assert (again["name"], again["changed"]) == ("blog", False)
+    for other in f"http blog 3001 {PASSWORD}", "http blog 3000 --basic-auth a:other":
+        assert install(other).returncode == 1
+    (tmp_path / "state").write_text("failed")
+    assert install(share).returncode == 1
+    assert {path: path.stat().st_mtime_ns for path in (tmp_path / "etc/system").iterdir()} == before

@@ -54,6 +54,11 @@ struct InstalledShare {
         return text.split(separator: "\n").map { TerminalText.safe(String($0)) }.joined(separator: "\n")
     }
 
+    /// Whether the share is running, and has exactly these files.
+    func runs(unit text: String, environment: String) -> Bool {
+        Self.text(of: unitFile) == text && Self.text(of: environmentFile) == environment && property("ActiveState") == "active"
+    }
+
     /// Writes both files or none.
     func create(unit text: String, environment: String) throws(ProgramError) {
         try FileAccess.locking(Self.folder) { () throws(ProgramError) in
@@ -94,9 +99,10 @@ struct InstalledShare {
 
     private var offer: ShareOffer? { ShareOffer(stored) }
 
-    private var stored: StoredUnit {
-        func text(_ file: String) -> String { String(decoding: (try? FileContents.readFile(file, bytesMax: 1 << 20)) ?? [], as: UTF8.self) }
-        return StoredUnit(unit: text(unitFile), environment: text(environmentFile))
+    private var stored: StoredUnit { StoredUnit(unit: Self.text(of: unitFile), environment: Self.text(of: environmentFile)) }
+
+    private static func text(of file: String) -> String {
+        String(decoding: (try? FileContents.readFile(file, bytesMax: 1 << 20)) ?? [], as: UTF8.self)
     }
 
     func start() throws(ProgramError) {

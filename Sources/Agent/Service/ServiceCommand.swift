@@ -25,7 +25,10 @@ enum ServiceCommand {
             guard InstalledShare.isValidName(name) else {
                 throw ProgramError("--name: use up to \(InstalledShare.nameBytesMax) letters, digits, \".\", \"-\" and \"_\"", status: 2)
             }
-            return try install(unit, as: InstalledShare(name: name))
+            let share = InstalledShare(name: name)
+            let (lines, isNew) = try install(unit, as: share)
+            guard (try? invocation.diagnosisOutput()) == "json" else { return lines }
+            return document(of: share).updating(fields: ["changed": .bool(isNew)]).documentText + "\n"
         }
     }
 
@@ -70,23 +73,28 @@ enum ServiceCommand {
         return outcome
     }
 
-    private static func install(_ unit: ShareUnit, as share: InstalledShare) throws(ProgramError) -> String {
+    private static func install(_ unit: ShareUnit, as share: InstalledShare) throws(ProgramError) -> (lines: String, isNew: Bool) {
         try requireSystemd()
         try requireRoot()
         let text = try unit.text(for: share, program: try programPath(), folder: ProgramEnvironment.workingDirectory)
+        if share.runs(unit: text, environment: unit.environmentText) {
+            let status = summary(of: share, columns: ControllingTerminal.outputColumns)
+            return ("\(share.name) is already installed and running.\n" + status, false)
+        }
         try share.create(unit: text, environment: unit.environmentText)
         do throws(ProgramError) {
             try share.start()
             var report = try waitUntilOnline(share)
             let columns = ControllingTerminal.outputColumns
             if columns != nil, let profile = report.profile { report.addPublicPorts(from: online(profile: profile, user: unit.user)) }
-            return """
+            let lines = """
                 Installed \(share.name). It runs as \(unit.user), now and after each boot.
                 \(report.text(columns: columns))
                 \(ShareReport.line("Log", "sudo journalctl -u \(share.identifier)"))
                 \(ShareReport.line("Remove", "sudo piko service remove \(share.name)"))
 
                 """
+            return (lines, true)
         } catch {
             try share.remove()
             throw ProgramError("\(share.name) did not come online as the user \(unit.user), so nothing was installed:\n\(error)")

@@ -5,6 +5,10 @@ package enum ServiceCommands {
     package static let name = FlagSpec(
         name: "name", placeholder: "NAME", help: "The share's name in list and remove. Defaults to the endpoint. Put it before COMMAND.")
 
+    private static let output = FlagSpec(
+        name: CommonFlags.output.name, placeholder: CommonFlags.output.placeholder, defaultText: "table",
+        help: "With json, the field changed says whether the share is new. Put it before COMMAND.")
+
     static let service = CommandSpec(
         name: "service", summary: "Keep a share running, also after a reboot.",
         details: "Installs, lists and removes shares that systemd runs from boot.",
@@ -23,9 +27,9 @@ package enum ServiceCommands {
         details: """
             Starts the command as a systemd service, waits until it is online, and prints its address. Run it with sudo. The service \
             runs as you, with your login. If it does not come online within a minute, nothing is installed. Its grace period \
-            is 5s, unless the command or its file sets one.
+            is 5s, unless the command or its file sets one. If the same share is already running, nothing changes.
             """,
-        command: .serviceInstall, arguments: [command], flags: [name],
+        command: .serviceInstall, arguments: [command], flags: [name, output],
         examples: [
             ExampleSpec("sudo piko service install http ada-blog 3000", "Share port 3000 from now on:"),
             ExampleSpec("sudo piko service install --name home agent start --config.path agent.yaml", "Share the services in a file:"),
