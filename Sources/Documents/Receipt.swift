@@ -26,6 +26,7 @@ package struct Receipt: Document {
     package var nodes: NodesDocument?
     package var warnings: [String]?
     package var report: AccessReport?
+    package var isChanged: Bool?
 
     package init() {}
 
@@ -35,6 +36,7 @@ package struct Receipt: Document {
         fields.optional("nodes", &nodes)
         fields.optional("warnings", &warnings, "The change was made, but may not do what was meant.")
         fields.optional("report", &report, "The connected endpoints that gain or lose visitors by a change of a rule or a tenant.")
+        fields.optional("changed", &isChanged, "Whether ensureUser, or the write of a rule or a tenant, makes a difference.")
     }
 }
 

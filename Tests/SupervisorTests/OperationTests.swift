@@ -42,6 +42,7 @@ private final class MemoryNode: RecordKeeping, UserStore {
 
     var users: [User] { OwnerBook(map).sortedUsers }
     func user(named name: String) -> User? { users.first { $0.name == name } }
+    func hasRevokedUser(named name: String) -> Bool { OwnerBook(map).endings[name] != nil }
     func status(of user: User) -> UserStatus { UserStatus(user: user, blocked: nil, online: [], lastSeen: nil) }
     func isKept(in folder: String) -> Bool { true }
     func whenCurrent(_ run: @escaping () -> Void) { run() }

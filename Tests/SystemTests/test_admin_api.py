@@ -242,7 +242,7 @@ def test_put_is_idempotent_and_conditions_prevent_lost_updates(api, path):
     api("PUT", path, headers=[("If-Match", "*")], status=412)
     first = api("PUT", path, {"note": "a"}, [("If-None-Match", "*")], status=201)
     first.pop("invite", None)
-    assert api("PUT", path, {"note": "a"}, status=200) == first
+    assert api("PUT", path, {"note": "a"}, status=200) == first | ({"changed": False} if "tenants" in path else {})
     api("PUT", path, headers=[("If-None-Match", "*")], status=412)
     condition = [("If-Match", api.send("GET", path).get("etag"))]
     assert api("PATCH", path, {"suspended": True}, condition)["note"] == "a"
@@ -293,7 +293,7 @@ def test_generated_clients_can_leave_out_every_list_of_a_change(api):
 def test_settings_can_be_written_back_without_their_secrets(api):
     first = api("PUT", "tenants/masked", {"auth": {"hmac_secret_key": SECRET, "extra_hmac_secret_keys": [SECRET + "2"]}, "note": "a"})
     assert SECRET not in json.dumps(first)
-    assert api("PUT", "tenants/masked", first["settings"]) == first
+    assert api("PUT", "tenants/masked", first["settings"]) == first | {"changed": False}
     assert api("PATCH", "tenants/masked", {"public": True})["settings"]["proxy_auth"] == {}
     assert api("PATCH", "tenants/masked", {"public": None})["settings"] == first["settings"]
 

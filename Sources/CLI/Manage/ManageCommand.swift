@@ -74,9 +74,9 @@ struct ManageCommand {
     var verb: String { invocation.path.last ?? "" }
     var name: String { invocation.arguments.first ?? "" }
 
-    /// Whether this is `piko users invite` or `reset` with `--output env`.
+    /// Whether this is `piko users invite`, `put` or `reset` with `--output env`.
     var wantsLoginVariable: Bool {
-        invocation.path.contains("users") && ["invite", "reset"].contains(verb) && text("output")?.string == InviteLine.format
+        invocation.path.contains("users") && ["invite", "put", "reset"].contains(verb) && text("output")?.string == InviteLine.format
     }
 
     func path(in collection: String) -> String { collection + "/" + PercentText.encode(name) }
@@ -136,7 +136,9 @@ struct ManageCommand {
         throws(CommandFailure) -> Int32
     {
         let isDryRun: Bool = try value(Self.dryRun.name) ?? false
-        let answer = try client.call(method, isDryRun ? path + "/dry-run" : path, body)
+        var answer = try client.call(method, isDryRun ? path + "/dry-run" : path, body)
+        // Servers up to version 0.9.0 don't say it, and a removal that succeeds is always a change.
+        if Receipt(answer).isChanged == nil { answer = answer.updating(fields: ["changed": .bool(true)]) }
         return print(answer, saying: isDryRun ? "This was a dry run; nothing has changed." : sentence(answer), hint: hint(answer))
     }
 
@@ -169,6 +171,7 @@ struct ManageCommand {
 
     /// Prints one object, or for a terminal the sentence, the report of a change and the hint.
     func print(_ answer: JSONValue, saying sentence: String? = nil, hint: String? = nil) -> Int32 {
+        let answer = chosenFormat == .json ? answer : .object(answer.allMembers.filter { $0.name != "changed" })
         guard format == .table else { return finish(StatusCommand.text(of: answer, format), answer) }
         let nodes = Receipt(answer).nodes?.confirmed ?? []
         let shown = answer.allMembers.filter { !["nodes", "warnings", "revision"].contains($0.name) && $0.value != .null }
@@ -179,10 +182,10 @@ struct ManageCommand {
     }
 
     /// Prints only the secret, so that a script can keep it. The explanation goes to standard error.
-    func print(secret: String, of answer: JSONValue, _ explanation: String) -> Int32 {
+    func print(secret: String?, of answer: JSONValue, _ explanation: String) -> Int32 {
         if chosenFormat ?? .table != .table { return print(answer) }
         Output.complain(explanation + "\n")
-        return finish(secret + "\n", answer)
+        return finish(secret.map { $0 + "\n" } ?? "", answer)
     }
 
     static func validity(_ expiry: DateTime?) -> String { expiry.map { "until \($0.text)" } ?? "with no expiry" }

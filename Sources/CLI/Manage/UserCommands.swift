@@ -11,6 +11,8 @@ import PikoWire
 enum UserCommands {
     private static let user = [ArgumentSpec(name: "NAME", help: "The user.")]
     private static let settings = ManageCommand.flags(of: UserChange.self)
+    private static let dryRun = FlagSpec(
+        name: ManageCommand.dryRun.name, placeholder: "BOOL", isTruth: true, help: "Only say whether something would change.")
 
     static let users = CommandSpec(
         name: "users", summary: "List, invite, change and revoke users.",
@@ -30,6 +32,15 @@ enum UserCommands {
                 flags: [ManageCommand.expires("invite", "8760h")] + settings, output: InviteLine.flag,
                 ExampleSpec("piko users invite ada", "Invite ada for a year:"),
                 ExampleSpec("piko users invite home --expires 0 --output env > agent.env", "Make a login for a container:")),
+            ManageCommand.spec(
+                "put", "Add or change a user, in a script that runs again and again.",
+                """
+                Invites a missing user, and prints its piko login command. Otherwise it changes only what the flags name, and makes no \
+                invite. A suspended user stays suspended, and a revoked one is refused. With --json, the field changed tells the outcome.
+                """,
+                arguments: user, flags: [ManageCommand.expires("invite", "8760h")] + settings, otherFlags: [dryRun],
+                output: InviteLine.flag,
+                ExampleSpec("piko users put ada --reach 'pump-*' --json", "Make sure that ada exists, and may reach the pumps:")),
             ManageCommand.spec(
                 "change", "Change what a user may reach, claim and use.",
                 "Each flag replaces that whole list, and '' empties it. The user needs no new token. What is no longer permitted closes.",
@@ -64,6 +75,7 @@ enum UserCommands {
                 listing: Listing(["name", "state", "online", "last_seen", "expires", "reach", "note"]),
                 ifEmpty: "No users. Invite one with: piko users invite NAME")
         case "invite": return try invite(command, path)
+        case "put": return try put(command, path)
         case "change":
             let changes = try command.request(UserChange.self).json
             if !changes.allMembers.isEmpty { return command.print(try client.call(.patch, path, changes)) }
@@ -124,8 +136,25 @@ enum UserCommands {
         return try printInvite(answer, command, saying: "Invited \(command.name) \(validity).")
     }
 
+    /// Unless a flag asks for a format, standard output gets only the invite. It stays empty for an existing user.
+    private static func put(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        var request = UserSettings()
+        request.change = try command.request(UserChange.self)
+        request.lifetime = try command.lifetime()
+        let isDryRun: Bool = try command.value(dryRun.name) ?? false
+        let answer = try command.client.call(.post, path + (isDryRun ? "/ensure/dry-run" : "/ensure"), request.json)
+        let user = UserDocument(answer)
+        if let invite = user.invite {
+            return try printInvite(answer, command, saying: "Invited \(command.name) \(ManageCommand.validity(invite.expires)).")
+        }
+        var news = "\(command.name) already has these settings."
+        if user.receipt.isChanged == true { news = isDryRun ? "This would add or change \(command.name)." : "Changed \(command.name)." }
+        if user.state == .suspended { news += " The user stays suspended." }
+        return command.print(secret: nil, of: answer, news)
+    }
+
     private static func printInvite(_ answer: JSONValue, _ command: ManageCommand, saying news: String) throws(CommandFailure) -> Int32 {
-        let invite = InviteDocument(answer)
+        let invite = InviteDocument(answer["invite"] ?? answer)
         if command.wantsLoginVariable {
             let line = try InviteLine.make(invite, isLocal: command.client.isLocal)
             return command.print(secret: line, of: answer, "\(news) The line holds the token, so keep it private.")

@@ -276,11 +276,12 @@ struct TenantOperations: OperationSource {
         }
         let tenant = plan.tenant
         let result = plan.result
-        let warnings = plan.warnings
+        let isChanged = isNew || tenant.fields != old.fields || tenant.isSuspended != old.isSuspended
+        let answer = { [warnings = plan.warnings] in self.answer(tenant, warnings, isChanged: isChanged) }
         let before = reporter.baseline { NameSearch.tenant($0) == tenant.name }
         if mode == .dryRun {
             if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
-            return reporter.compare(before, with: before.map.with(result)) { call.reply(answer(tenant, warnings).reporting($0, of: mode)) }
+            return reporter.compare(before, with: before.map.with(result)) { call.reply(answer().reporting($0, of: mode)) }
         }
         let entry = AuditEntry(detail: changed.joined(separator: " "), fields: changed, suspends: suspends)
         // A full disk must not refuse a suspension.
@@ -288,7 +289,7 @@ struct TenantOperations: OperationSource {
         records.write(plan.changes, isBestEffort: isUrgent) { outcome in
             store.whenApplied {
                 reporter.compare(before, with: reporter.current.with(result)) { report in
-                    call.reply(answer(tenant, warnings).reporting(report, of: mode), isNew: isNew, audit: entry, after: outcome)
+                    call.reply(answer().reporting(report, of: mode), isNew: isNew, audit: entry, after: outcome)
                 }
             }
         }
@@ -296,8 +297,9 @@ struct TenantOperations: OperationSource {
         if isNew, tenant.adoptedFileID == nil, records.value(tenant.key) != nil { owners.releaseClaims(ofTenant: tenant.name) }
     }
 
-    private func answer(_ tenant: StoredTenant, _ warnings: [ConfigWarning]) -> TenantSummary {
+    private func answer(_ tenant: StoredTenant, _ warnings: [ConfigWarning], isChanged: Bool) -> TenantSummary {
         var answer = details(tenant)
+        answer.receipt.isChanged = isChanged
         for warning in warnings { answer.receipt.warn("\(warning.key): \(warning.message)") }
         if tenant.adoptedFileID != nil, inFile(tenant.name) != nil { answer.receipt.warn(TenantAdoption.advice(tenant.name)) }
         return answer

@@ -1,6 +1,7 @@
 // The operations on users, for /api/v1/users and for `piko server invite`.
 
 import PikoAuthentication
+import PikoControl
 import PikoDocuments
 import PikoHelperJobs
 import PikoJSON
@@ -11,6 +12,7 @@ import PikoRecords
 protocol UserStore {
     var users: [User] { get }
     func user(named name: String) -> User?
+    func hasRevokedUser(named name: String) -> Bool
     func status(of user: User) -> UserStatus
     /// Creates the user if necessary. Earlier invites stay valid.
     func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
@@ -42,6 +44,14 @@ struct UserOperations: OperationSource {
             Operation(
                 "putUser", .put("users/{name}"), audit: "user.put", parameters: [.ifMatch, .ifNoneMatch],
                 "Invite a user, or replace its settings. Missing fields get their defaults.", run: afterFiles(put)),
+            Operation(
+                "ensureUser", .post("users/{name}/ensure"), audit: "user.put", parameters: [.ifMatch],
+                "Invite a missing user, or change the given settings. It never brings back a revoked or suspended user.",
+                run: afterFiles { try ensure($0, .write) }),
+            Operation(
+                "ensureUserDryRun", .post("users/{name}/ensure/dry-run"), for: .admin, parameters: [.ifMatch],
+                "Tell whether ensureUser would change something. Nothing changes."
+            ) { try ensure($0, .dryRun) },
             Operation(
                 "changeUser", .patch("users/{name}"), audit: "user.change", parameters: [.ifMatch],
                 "Change some settings of a user. It needs no new token.", run: change),
@@ -121,10 +131,39 @@ struct UserOperations: OperationSource {
             let entry = AuditEntry(values: change.json)
             return try store.change(call.name, change) { reply(to: call, warnings: warnings, audit: entry, after: $0) }
         }
+        try create(change, call)
+    }
+
+    private func create(_ change: UserChange, _ call: Call<UserSettings, UserDocument>, isChanged: Bool? = nil) throws {
         try store.invite(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), change) { invite, outcome in
             let entry = invite.auditEntry(call.input.json)
-            reply(to: call, invite: invite.document, audit: entry, after: outcome)
+            reply(to: call, invite: invite.document, isChanged: isChanged, audit: entry, after: outcome)
         }
+    }
+
+    /// A playbook repeats this call long after an operator has locked the user out.
+    private func ensure(_ call: Call<UserSettings, UserDocument>, _ mode: ChangeMode) throws {
+        let change = call.input.change
+        let existing = store.user(named: call.name)
+        try call.checkConditions(revision: existing?.revision)
+        if change.isSuspended != nil { throw Refusal(field: "suspended", "can't be set here; use PATCH") }
+        if existing == nil {
+            if let problem = User.problem(ofName: call.name, isNew: true) { throw Refusal(field: "name", problem) }
+            if store.hasRevokedUser(named: call.name) {
+                throw Refusal(.conflict, "\(call.name) was revoked; remove the name from your list, or run piko users invite \(call.name)")
+            }
+        }
+        let user = existing ?? User(id: 0, name: call.name, created: 0)
+        let isChanged = try !change.records(for: user).isEmpty || existing == nil
+        if mode == .dryRun {
+            var answer = document(user, at: call.now)
+            answer.receipt.isChanged = isChanged
+            return call.reply(answer)
+        }
+        if existing == nil { return try create(change, call, isChanged: true) }
+        let warnings = removals(by: change, from: user.settings, call)
+        let entry = isChanged ? AuditEntry(values: change.json) : nil
+        try store.change(user.name, change) { reply(to: call, warnings: warnings, isChanged: isChanged, audit: entry, after: $0) }
     }
 
     private func change(_ call: Call<UserChange, UserDocument>) throws {
@@ -140,15 +179,17 @@ struct UserOperations: OperationSource {
     }
 
     private func reply<Input>(
-        to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, warnings: [String] = [], audit: AuditEntry, after: WriteOutcome
+        to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, warnings: [String] = [], isChanged: Bool? = nil,
+        audit: AuditEntry?, after: WriteOutcome
     ) {
         guard let user = store.user(named: call.name) else {
-            call.audit(audit)
+            if let audit { call.audit(audit) }
             return call.refuse(Refusal(.conflict, "\(call.name) has just been revoked"))
         }
         var answer = document(user, at: call.now)
         for warning in warnings { answer.receipt.warn(warning) }
         answer.invite = invite
+        answer.receipt.isChanged = isChanged
         call.reply(answer, isNew: invite != nil, audit: audit, after: after)
     }
 

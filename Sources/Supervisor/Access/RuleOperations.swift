@@ -89,6 +89,7 @@ struct RuleOperations: OperationSource {
         let after = map(before.map, replacing: key, with: added)
 
         var answer = RuleDocument(added.rule, in: added.list)
+        answer.receipt.isChanged = former.map(\.storedText) != [added.storedText]
         if before.endpoints.isEmpty { answer.receipt.warn("no connected endpoint matches \"\(added.rule.match)\"; check its spelling") }
         for warning in draft.warnings(about: added) { answer.receipt.warn(warning) }
         if let warning = warningOfOldWorker(about: added) { answer.receipt.warn(warning) }

@@ -80,6 +80,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func user(named name: String) -> User? { table.book.users(named: name).first }
 
+    func hasRevokedUser(named name: String) -> Bool { table.book.endings[name] != nil }
+
     func owner(ofHost host: String) -> OwnerName? { table.names.adding(leases.permitted).place(of: host).owner }
 
     func status(of user: User) -> UserStatus {
