@@ -71,11 +71,16 @@ public enum Subprocess {
 
 /// Standard input and output of a command.
 public enum Console {
+    public static let hiddenPromptAdvice =
+        "cannot ask for the token, because standard error is not a terminal; pipe the token to standard input, or give --token"
+
     /// Reads one line of at most `bytesMax` bytes. At a terminal, it shows the prompt and hides what is typed.
-    public static func readSecret(prompt: String, bytesMax: Int) -> String {
+    /// Nil if nobody would see that prompt, as under Ansible.
+    public static func readSecret(prompt: String, bytesMax: Int) -> String? {
         var saved = termios()
         let isTerminal = unsafe tcgetattr(0, &saved) == 0
         if isTerminal {
+            guard ProgramEnvironment.isTerminal(2) else { return nil }
             // Ctrl+C arrives as a byte, so that the echo is always restored.
             var hidden = saved
             hidden.c_lflag &= ~tcflag_t(ECHO | ICANON | ISIG)

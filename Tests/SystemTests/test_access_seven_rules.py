@@ -299,8 +299,12 @@ def test_apply_names_a_lost_guard_and_asks_at_a_terminal(site: Site) -> None:
     for typed, status, visited in (b"\n", 1, 401), (b"y\n", 0, 502):
         os.write(main, typed)
         command = [BIN / "piko", "server", "apply", file, *site.first.control]
-        done = subprocess.run(command, stdin=terminal, capture_output=True, text=True, timeout=DEADLINE, check=False)
-        assert done.returncode == status and "pump-*" in done.stderr
+        done = subprocess.run(command, stdin=terminal, stdout=subprocess.DEVNULL, stderr=terminal, timeout=DEADLINE, check=False)
+        assert done.returncode == status
+        shown = b""
+        while b"[y/N]" not in shown:
+            shown += os.read(main, 65_536)
+        assert b"pump-*" in shown
         assert visit(site.last, "pump-1").status == visited
     os.close(main)
     os.close(terminal)

@@ -44,7 +44,9 @@ enum LoginCommand {
         } catch {
             throw ProgramError("--ca: \(error); ask the server's operator for a copy that you can read")
         }
-        let text = config.token.isEmpty ? Console.readSecret(prompt: "Token: ", bytesMax: 32_800) : config.token
+        guard let text = config.token.isEmpty ? Console.readSecret(prompt: "Token: ", bytesMax: 32_800) : config.token else {
+            throw ProgramError(Console.hiddenPromptAdvice)
+        }
         guard let token = InviteToken(text: text) else {
             throw ProgramError("this is not a token; copy the whole word after --token from the output of piko users invite")
         }

@@ -16,7 +16,7 @@ enum ApplyCommand {
         details: """
             Each key in FILE replaces that shared setting, and null removes it. Files that the keys name are sent along. Nothing \
             changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it. At a terminal, it \
-            asks before an endpoint loses a guard.
+            asks before an endpoint loses a guard. If standard error is redirected there, it fails instead.
             """,
         command: .serverApply,
         arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file, or - for standard input.")],
@@ -24,6 +24,7 @@ enum ApplyCommand {
             FlagSpec(
                 name: "dry-run", placeholder: "BOOL", isTruth: true, help: "Only check the file, and say who would gain or lose access."),
             FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Don't ask before an endpoint loses a guard."),
+            ChangeOutput.flag,
         ] + ServerCommands.controlFlags,
         examples: [
             ExampleSpec("piko server apply shared.yaml", "Run it on any node:"),
@@ -35,6 +36,11 @@ enum ApplyCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         var request = try ConfigurationFile.reporting { () throws(ConfigError) in try readPatch(invocation) }
         let local = request.local ?? []
+        func print(_ lines: [String], _ answer: ApplyAnswer) -> Bool {
+            defer { for warning in answer.warnings { Output.complain("warning: \(VisibleText.escaping(warning))\n") } }
+            if ChangeOutput(invocation).isJSON { return Output.print(json(of: answer, local: local)) }
+            return Output.print(lines.map { VisibleText.escaping($0) + "\n" }.joined())
+        }
         if try isSet("dry-run", invocation) {
             let plan = ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request.json))
             return print(effects(of: plan, local: local) + ["This was a dry run; nothing has changed."], plan) ? 0 : 1
@@ -77,15 +83,20 @@ enum ApplyCommand {
 
     private static func removals(_ answer: ApplyAnswer) -> [String] { (answer.dropped ?? []).map { "Removes the \($0)." } }
 
-    private static func print(_ lines: [String], _ answer: ApplyAnswer) -> Bool {
-        defer { for warning in answer.warnings { Output.complain("warning: \(VisibleText.escaping(warning))\n") } }
-        return Output.print(lines.map { VisibleText.escaping($0) + "\n" }.joined())
+    /// The server calls its list of keys "changed".
+    private static func json(of answer: ApplyAnswer, local: [String]) -> String {
+        let lists = JSONValue(fields: ["keys": JSONValue(strings: answer.changed), "skipped": JSONValue(strings: local + answer.skipped)])
+        return ChangeOutput.json(changed: !answer.changed.isEmpty, answer.json.updating(lists.allMembers))
     }
 
     private static func confirm(_ plan: ApplyAnswer) throws(CommandFailure) {
         if plan.unguarded.isEmpty { return }
         for line in removals(plan) + (plan.report?.lines ?? []) { Output.complain(VisibleText.escaping(line) + "\n") }
-        Output.complain("These endpoints lose a guard: \(VisibleText.escaping(plan.unguarded.joined(separator: ", ")))\nGo on? [y/N] ")
+        Output.complain("These endpoints lose a guard: \(VisibleText.escaping(plan.unguarded.joined(separator: ", ")))\n")
+        guard ProgramEnvironment.isTerminal(2) else {
+            throw CommandFailure("piko: nothing has changed; standard error is not a terminal, so confirm this with --yes")
+        }
+        Output.complain("Go on? [y/N] ")
         guard ["y", "yes"].contains(readLine()?.lowercased()) else {
             throw CommandFailure("piko: nothing has changed; add those guards to the file, or keep them with piko rules add")
         }
@@ -95,7 +106,7 @@ enum ApplyCommand {
         let environment = ProgramEnvironment.variables
         let file = try FileArgument.read(invocation.arguments[0], bytesMax: ConfigFile.bytesMax)
         var bare = invocation
-        bare.flags.removeAll { ["server.control-socket", "dry-run", "yes"].contains($0.name) }
+        bare.flags.removeAll { ["server.control-socket", "dry-run", "yes", ChangeOutput.flag.name].contains($0.name) }
         let expanded = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file.normalised, environment: environment) : file
         let nulls = SettingValues.nulls(in: expanded)
         let values = try SettingValues(bare, file: file, environment: environment).removing(nulls)

@@ -23,7 +23,7 @@ enum ClusterCommands {
             """,
         command: .serverInviteNode,
         flags: [address, FlagSpec(name: "ttl", placeholder: "DURATION", defaultText: "1h", help: "How long the token works, up to 1h.")]
-            + ServerCommands.controlFlags,
+            + [ChangeOutput.flag] + ServerCommands.controlFlags,
         examples: [ExampleSpec("piko server invite-node --address 10.0.0.1", "Let nodes talk over a private network:")])
 
     static let newKeys = CommandSpec(
@@ -65,7 +65,10 @@ enum ClusterCommands {
         let short = address.flatMap { $0.port == JoinCommand.usualPort && $0.isIPv4 ? $0.host : nil } ?? invite.address
         let flags = invite.flags.json.allMembers.flatMap { ["--\($0.name)", $0.value.string ?? ""] }
         Output.complain("The new machine must reach \(invite.address) by TCP and UDP. Run this there within \(life.settingText):\n")
-        return (["piko", "server", "join", short, "--token", invite.token] + flags).map(ShellText.word).joined(separator: " ") + "\n"
+        let line = (["piko", "server", "join", short, "--token", invite.token] + flags).map(ShellText.word).joined(separator: " ")
+        guard ChangeOutput(invocation).isJSON else { return line + "\n" }
+        let fields = invite.json.updating(fields: ["flags": JSONValue(strings: flags), "command": .string(line)])
+        return ChangeOutput.json(changed: true, fields)
     }
 
     /// Returns the exit status.

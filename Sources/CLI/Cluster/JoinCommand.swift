@@ -19,13 +19,13 @@ enum JoinCommand {
         details: """
             Gets the keys and settings from the node that ran piko server invite-node. With the Debian package, root's command sets up \
             the service. Otherwise the node runs in the foreground, and a plain piko server starts it again later. Flags of piko server \
-            become this node's own settings.
+            become this node's own settings. If the service has already joined with these flags, nothing changes.
             """,
         command: .serverJoin, arguments: [ArgumentSpec(name: "ADDRESS", help: "The inviting node, as invite-node printed it.")],
         flags: [
             FlagSpec(name: "token", placeholder: "TOKEN", help: "The token. Without this flag, it is read from standard input."),
-            ClusterCommands.address,
-        ] + ServerConfig.keys.map(FlagSpec.init), commonFlags: ["token", "address", "server.state-dir"],
+            ClusterCommands.address, ChangeOutput.flag,
+        ] + ServerConfig.keys.map(FlagSpec.init), commonFlags: ["token", "address", "server.state-dir", ChangeOutput.flag.name],
         examples: [ExampleSpec("piko server join 10.0.0.1 --token TOKEN", "Run the line that invite-node printed:")])
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
@@ -33,8 +33,13 @@ enum JoinCommand {
         guard let (host, port) = AddressText.split(target, defaultPort: usualPort) else {
             throw CommandFailure("piko: \"\(VisibleText.escaping(target))\" is not an address (for example 10.0.0.1 or 10.0.0.1:8003)")
         }
+        if RepeatedJoin.isMember(with: host, port: port, invocation) {
+            return ChangeOutput(invocation).result("This machine is already a member of that cluster.\n", changed: false)
+        }
         let install = try NodeInstall(invocation)
-        let text = ClusterCommands.value("token", invocation) ?? Console.readSecret(prompt: "Token: ", bytesMax: 1_024)
+        guard let text = ClusterCommands.value("token", invocation) ?? Console.readSecret(prompt: "Token: ", bytesMax: 1_024) else {
+            throw CommandFailure("piko: \(Console.hiddenPromptAdvice)")
+        }
         guard let token = JoinToken(text: trimmed(text)) else {
             throw CommandFailure("piko: the token is incomplete or mistyped; copy all of it from piko server invite-node")
         }

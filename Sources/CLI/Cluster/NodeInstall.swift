@@ -14,6 +14,7 @@ struct NodeInstall {
     /// The command's flags that are settings of a server.
     private let flags: [FlagValue]
     private let own: SettingValues
+    private let output: ChangeOutput
 
     private static let folderFlag = "server.state-dir"
     /// Any of these makes a folder a node's.
@@ -28,6 +29,7 @@ struct NodeInstall {
             try SettingValues(invocation, file: nil, environment: environment).resolvingPaths(
                 in: ProgramEnvironment.workingDirectory ?? ".")
         }
+        output = ChangeOutput(invocation)
         let named = given["server.state_dir"]
         own = given.removing(["server.state_dir"])
         isService = PackagedService.isThisProgram && named.isEmpty && given["server.control_socket"].isEmpty
@@ -45,7 +47,14 @@ struct NodeInstall {
     }
 
     /// Writes the files, whose paths begin at the state folder, and starts the node. In the foreground, it shows `note` and never returns.
-    func start(files given: [String: [UInt8]], note: String = "") throws(CommandFailure) -> String {
+    func start(files: [String: [UInt8]], note: String = "") throws(CommandFailure) -> String {
+        guard isService else { return try start(files: files, note: note, as: nil) }
+        let service = try PackagedService()
+        let lines = try service.uninterrupted { () throws(CommandFailure) in try start(files: files, note: note, as: service) }
+        return output.result(lines, changed: true)
+    }
+
+    private func start(files given: [String: [UInt8]], note: String, as service: PackagedService?) throws(CommandFailure) -> String {
         var (files, name) = (given, StoredSettings.nodeName)
         if !isService {
             files[name] = try ConfigurationFile.reporting { () throws(ConfigError) in
@@ -53,7 +62,6 @@ struct NodeInstall {
             }
         }
         var server = Invocation(command: .serverCheck, flags: (isService ? flags : []) + [FlagValue(name: Self.folderFlag, value: folder)])
-        let service = isService ? try PackagedService() : nil
         // A running server would save its own state over the new files.
         service?.stop()
         var change: FolderChange?
@@ -62,7 +70,8 @@ struct NodeInstall {
             let config = try ConfigurationFile.load(ServerConfig.self, server, environment: [:])
             try ServerCheck.checkFiles(config)
             guard let service else {
-                _ = Output.print(note + "To start the node again later: piko server --\(Self.folderFlag) \(folder)\n")
+                let lines = note + "To start the node again later: piko server --\(Self.folderFlag) \(folder)\n"
+                _ = Output.print(output.result(lines, changed: true))
                 return try CLIMain.become("piko-supervisor", words: server.words)
             }
             // With the domain in its file, a server that has lost its state folder can't start with open ports.

@@ -11,14 +11,15 @@ enum DomainCommands {
             details: """
                 Writes these flags to /etc/piko/server.yaml, lets the service use ports 80 and 443, and restarts it. The previous file \
                 is kept beside the new one, and comes back if the service does not start. If the service already runs with these flags, \
-                it only reloads, and retries its certificates. Needs root.
+                it only reloads, and retries its certificates. Repeat the command to finish an interrupted setup. Needs root.
                 """,
-            command: .serverSetup, flags: ServerConfig.keys.map(FlagSpec.init), needsOneOf: ["domain"],
+            command: .serverSetup, flags: [ChangeOutput.flag] + ServerConfig.keys.map(FlagSpec.init), needsOneOf: ["domain"],
             examples: [ExampleSpec("piko server setup --domain piko.example.com --acme.accept-terms", "Use Let's Encrypt:")])
         spec.briefFlags = [
             ArgumentSpec(name: "--domain NAME", help: "NAME and *.NAME must point at this machine."),
             ArgumentSpec(name: "--acme.accept-terms", help: "Accept the CA's terms, and get certificates from it."),
             ArgumentSpec(name: "--proxy.tls.cert FILE", help: "Use your own certificate, with --proxy.tls.key FILE."),
+            ArgumentSpec(name: "--json", help: "Print JSON, which says whether something has changed."),
         ]
         return spec
     }()

@@ -1,10 +1,14 @@
 // The Debian package's service: gives it a new configuration, and undoes that if it does not start.
 
+internal import Glibc
 internal import PikoConfig
 internal import PikoCrypto
 internal import PikoHelpers
+internal import PikoJSON
+internal import PikoNodeState
 internal import PikoReactor
 internal import PikoServerSettings
+internal import PikoTelemetry
 
 /// Configures and restarts `piko-server.service`.
 struct PackagedService {
@@ -12,6 +16,8 @@ struct PackagedService {
 
     private static let unit = "piko-server.service"
     private static let configPath = "/etc/piko/server.yaml"
+    /// The last configuration that ran, until the service has started with a new one. It outlasts a command that is killed.
+    private static let fallbackPath = configPath + ".previous"
     private static let dropInFolder = "/etc/systemd/system/\(unit).d"
     private static let dropInPath = dropInFolder + "/domain.conf"
     private static let dropIn = """
@@ -32,10 +38,35 @@ struct PackagedService {
     /// Whether the service runs with the package's settings.
     static var runsUntouched: Bool { installedConfig().map(isUntouched) == true && isActive }
 
-    /// Whether the service runs as a setup with these flags has left it.
-    static func runs(_ invocation: Invocation) -> Bool {
-        let installed = try? FileContents.readFile(configPath, bytesMax: ConfigFile.bytesMax)
-        return installed == file(for: invocation) && !FileAccess.isMissing(dropInPath) && isActive
+    /// Whether the service is active, and has the files that a setup or a join with these flags writes.
+    static func hasFiles(of invocation: Invocation) -> Bool {
+        var joined = invocation
+        joined.flags.insert(FlagValue(name: "server.state-dir", value: DomainDefaults.systemStateFolder), at: 0)
+        guard let installed = try? FileContents.readFile(configPath, bytesMax: ConfigFile.bytesMax) else { return false }
+        return [invocation, joined].map(file).contains(installed) && !FileAccess.isMissing(dropInPath) && isActive
+    }
+
+    /// Whether the service has started with those files. Throws if it hangs.
+    static func runs(_ invocation: Invocation) throws(CommandFailure) -> Bool {
+        guard hasFiles(of: invocation) else { return false }
+        return try hasStartedWithFile() != false
+    }
+
+    /// Asks the running server whether it started after the file was written. Nil if no server can tell.
+    private static func hasStartedWithFile() throws(CommandFailure) -> Bool? {
+        let question = [JSONMember("path", .string("node"))]
+        guard let answer = try ControlCommand.answerIfServed("report", question, at: ControlSocketPath.system),
+            let started = JSONValue(document: Array(answer.text("text").utf8))?["started"]?.string,
+            let written = FileStamp(of: configPath)?.modified
+        else { return nil }
+        let (nanoseconds, overflows) = written.multipliedReportingOverflow(by: 1_000_000)
+        // These times have a fixed width, so they sort as text.
+        return !overflows && Timestamp.text(unixNanoseconds: nanoseconds) <= started
+    }
+
+    static var installedDomain: String? {
+        guard let bytes = try? FileContents.readFile(configPath, bytesMax: ConfigFile.bytesMax) else { return nil }
+        return try? SettingValues(ConfigFile(name: configPath, bytes: bytes))["server.domain"]
     }
 
     private static var isActive: Bool { Subprocess.run(["systemctl", "is-active", "--quiet", unit]).succeeded }
@@ -86,12 +117,24 @@ struct PackagedService {
         self.group = group
     }
 
+    /// Runs a change of the service to its end, even after Ctrl-C or the loss of the terminal. systemctl inherits that.
+    func uninterrupted(_ change: () throws(CommandFailure) -> String) throws(CommandFailure) -> String {
+        // An earlier command was killed, but the service has started with its file since.
+        if !FileAccess.isMissing(Self.fallbackPath), (try? Self.hasStartedWithFile()) == true { finish() }
+        let handlers = [SIGINT, SIGHUP, SIGPIPE].map { ($0, signal($0, SIG_IGN)) }
+        defer { for (number, handler) in handlers { signal(number, handler) } }
+        Output.complain("Waiting for \(Self.unit) to finish its open connections and restart. Ctrl-C is ignored until then.\n")
+        return try change()
+    }
+
     /// Makes the invocation's flags the service's file, and says so. `failed` runs before the previous configuration starts again.
     func configure(_ invocation: Invocation, failed: () -> Void = {}) throws(CommandFailure) -> String {
-        let backup = (1...).lazy.map { "\(Self.configPath).\($0).old" }.first(where: FileAccess.isMissing) ?? Self.configPath + ".old"
         let hadDropIn = !FileAccess.isMissing(Self.dropInPath)
         do throws(SystemError) {
-            try write(try FileContents.readFile(Self.configPath, bytesMax: ConfigFile.bytesMax), to: backup, mode: 0o640, group: group)
+            if FileAccess.isMissing(Self.fallbackPath) {
+                let current = try FileContents.readFile(Self.configPath, bytesMax: ConfigFile.bytesMax)
+                try write(current, to: Self.fallbackPath, mode: 0o640, group: group)
+            }
             if !FileContents.isDirectory(Self.dropInFolder) {
                 try FileAccess.makeFolders(Self.dropInFolder)
                 try FileAccess.share(Self.dropInFolder, mode: 0o755)
@@ -104,10 +147,19 @@ struct PackagedService {
         guard restart() else {
             stop()
             failed()
-            throw undo(backup: backup, removesDropIn: !hadDropIn)
+            throw undo(removesDropIn: !hadDropIn)
         }
+        return "Wrote \(Self.configPath) and restarted \(Self.unit). The previous file is \(finish() ?? Self.fallbackPath).\n"
+    }
+
+    /// Completes a change with which the service has started. Returns the new name of the previous file, if a change was open.
+    @discardableResult
+    func finish() -> String? {
+        if FileAccess.isMissing(Self.fallbackPath) { return nil }
         _ = Subprocess.run(["systemctl", "enable", Self.unit])
-        return "Wrote \(Self.configPath) and restarted \(Self.unit). The previous file is \(backup).\n"
+        let backup = (1...).lazy.map { "\(Self.configPath).\($0).old" }.first(where: FileAccess.isMissing) ?? Self.configPath + ".old"
+        FileContents.move(Self.fallbackPath, to: backup)
+        return backup
     }
 
     func stop() { _ = Subprocess.run(["systemctl", "stop", Self.unit]) }
@@ -121,9 +173,9 @@ struct PackagedService {
         Subprocess.run(["systemctl", "daemon-reload"]).succeeded && Subprocess.run(["systemctl", "restart", Self.unit]).succeeded
     }
 
-    private func undo(backup: String, removesDropIn: Bool) -> CommandFailure {
+    private func undo(removesDropIn: Bool) -> CommandFailure {
         let log = Subprocess.run(["journalctl", "--unit", Self.unit, "--lines", "8", "--output", "cat", "--no-pager"]).output
-        FileContents.move(backup, to: Self.configPath)
+        FileContents.move(Self.fallbackPath, to: Self.configPath)
         if removesDropIn { FileContents.remove(Self.dropInPath) }
         let outcome = restart() ? "It runs with its previous configuration again." : "Its previous configuration is back."
         return CommandFailure("piko: \(Self.unit) did not start. \(outcome) The end of its log:\n\(log.dropLast())")

@@ -13,7 +13,7 @@ enum SetupCommand {
     static func isMeant(by invocation: Invocation) -> Bool {
         let flags = Set(invocation.flags.map(\.name))
         return flags.contains("domain") && flags.isDisjoint(with: ["config.path", "admin.bind-addr", "server.control-socket"])
-            && PackagedService.isThisProgram && (PackagedService.runsUntouched || PackagedService.runs(invocation))
+            && PackagedService.isThisProgram && (PackagedService.runsUntouched || PackagedService.hasFiles(of: invocation))
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
@@ -23,24 +23,28 @@ enum SetupCommand {
         try DomainReadiness.checkNameServer(config)
         var service = config
         service.server.controlSocket = ControlSocketPath.system
-        if PackagedService.runs(invocation) {
-            _ = Output.print("The service already runs with these settings.\n")
+        let output = ChangeOutput(invocation)
+        var isChanged = true
+        if try PackagedService.runs(invocation) {
+            packaged.finish()
+            output.say("The service already runs with these settings.\n")
             // The operator may have replaced a key's file, or mended DNS or a firewall.
-            _ = try ControlCommand.answer("reload", service, within: ControlCommand.changeTimeMax)
+            isChanged = try !ControlCommand.answer("reload", service, within: ControlCommand.changeTimeMax).items("changed").isEmpty
             _ = try? ControlCommand.answer("certificates", service, [JSONMember("retry", .bool(true))])
         } else {
             let former = PackagedService.installedConfig() ?? config
-            _ = Output.print(try packaged.configure(invocation))
+            output.say(try packaged.uninterrupted { () throws(CommandFailure) in try packaged.configure(invocation) })
             if let warning = AgentHostChange.warning(from: former.upstream.host, to: config.upstream.host) {
                 Output.complain("warning: \(warning)\n")
             }
-            if let advice = TCPPressure.advice { _ = Output.print(advice) }
+            if let advice = TCPPressure.advice { output.say(advice) }
         }
         let missing = DomainReadiness.wait(for: service)
+        var lines = summary(of: config.server.domain, missing: missing)
         if missing.isEmpty, !config.proxy.tls.isEnabled {
-            return "Set up your reverse proxy and its certificate (docs/gateways.md). Then invite a user:\n  piko users invite NAME\n"
+            lines = "Set up your reverse proxy and its certificate (docs/gateways.md). Then invite a user:\n  piko users invite NAME\n"
         }
-        return summary(of: config.server.domain, missing: missing)
+        return output.result(lines, changed: isChanged, JSONValue(fields: ["missing": JSONValue(strings: missing)]))
     }
 
     /// The outcome, and what to do next.
