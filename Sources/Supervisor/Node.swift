@@ -519,7 +519,7 @@ extension Node: WorkerPoolOwner {
             registry.unregister(process, tunnel, endpoint)
             if isDataPool { return }
             for feature in features { feature.tunnelUnregistered(tunnel, endpoint: endpoint, at: process) }
-        case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
+        case .lookup(let endpoint): registry.answer(link, lookup: endpoint, takesStranded: readiness.takesStrandedAgents)
         case .dial(let request, let id): dials.dial(link, request, id)
         case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id, otherwise: adminRelay)
         case .reportRequest(let request, let path): commands.report(path, to: process, request: request)

@@ -81,7 +81,7 @@ final class Worker {
         retirement = Retirement(
             loop, worker: setup.worker, telemetry: telemetry, tls: tls, siblings: siblings, succession: succession, entrances: entrances,
             tunnels: tunnels, data: data, connections: connections, links: nodes.links, admission: admission, supervisor: supervisor)
-        tunnels.departures.requestsWait = config.proxy.reconnectWait > .zero
+        tunnels.departures.requestsWait = config.proxy.reconnectWait.usual > .zero
         tunnels.departures.prospects = { [unowned self] in
             Departures.Prospects(hasNewWorkers: !admission.isDraining && succession.next() != nil, hasOtherNode: nodes.hasActive)
         }
