@@ -134,7 +134,7 @@ final class ControlClient: MessageDelegate {
             worker.streams.routeKnown(known)
             for request in waiting { request.goOn(.answer) }
             worker.routes.forgetIfEmpty(known)
-            worker.tunnels.stranded.answered(endpoint, lostFor: lostFor.map { .milliseconds($0) })
+            worker.tunnels.stranded.answered(endpoint, lostFor: lostFor.map { .milliseconds($0) }, admitsOurs: fields.has(.stranded))
         case .routeChanged(let endpoint, _):
             worker.routes.changed(endpoint)
             worker.tunnels.askAgents(of: endpoint)

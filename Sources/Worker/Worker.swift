@@ -174,7 +174,7 @@ final class Worker {
         data.configure(config.upstream.direct)
         tunnels.limits = YamuxLimits(config)
         waitingRoom.configure(config.proxy)
-        tunnels.departures.requestsWait = config.proxy.reconnectWait > .zero
+        tunnels.departures.requestsWait = config.proxy.reconnectWait.usual > .zero
         // `infer_tenant` may have changed.
         routes.forgetSearches()
         ports.proxy.config = config.proxy
