@@ -32,6 +32,10 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     /// Without a value. In `ready` and `admitTunnels`: the only reason is a shutdown. In `drained`, which answers the latter: the
     /// original agents have left.
     case shuttingDown = 34
+    /// In `routes`, without a value: only an operator's drain keeps agents away, and no reachable node serves the endpoint.
+    case stranded = 36
+    /// In `routes`, without a value: the endpoint's last agent was at another node that was draining or stopping.
+    case lostInDrain = 37
     /// A `LoginQuestion` or `LoginAnswer`, in `login`. A worker that knows this field enforces the rules for endpoints.
     case login = 16
     /// `InventoryUpdate`s, in `FeatureRequest.inventory`.
@@ -95,6 +99,8 @@ public struct ControlFields: Equatable, Sendable {
     public var isShuttingDown: Bool { bytes(.shuttingDown) != nil }
     public var isEmpty: Bool { entries.isEmpty }
     public var features: ControlFeatures { ControlFeatures(rawValue: number(.features) ?? 0) }
+
+    public func has(_ field: ControlField) -> Bool { bytes(field) != nil }
 
     public func bytes(_ field: ControlField) -> [UInt8]? { entries.first { $0.tag == field.rawValue }?.value }
 

@@ -13,7 +13,7 @@ public struct ServerConfig: Configuration {
         public var routes: [HostRoute] = []
         public var timeout = ResponseTimeout()
         /// How long a request waits for an agent to come back; zero means not at all.
-        public var reconnectWait = Duration.seconds(2)
+        public var reconnectWait = ReconnectWait()
         public var accessLog = AccessLogConfig()
         /// Whether requests go on without a `traceparent` and an `x-request-id` of ours.
         public var isTraceDisabled = false
@@ -389,10 +389,10 @@ extension ServerConfig.Proxy {
                 Does not limit bodies, event streams or upgraded connections. 0 means no limit.
                 """),
             Setting(
-                "reconnect_wait", \.reconnectWait, check: Rule.notNegative,
+                "reconnect_wait", \.reconnectWait,
                 """
                 After an endpoint loses its last agent, hold requests for this long before returning 502, so that the agent can \
-                reconnect. 0 turns this off.
+                reconnect. auto is 2s, or 10s if its node was draining or stopping. 0 turns this off.
                 """),
             Setting(
                 "limits.max_waiting_requests", \.waitingMax, check: Rule.within(0...1_048_576),
@@ -511,5 +511,7 @@ public enum ControlSocketPath {
 private func isForWorkers(key: String, value: String) -> Bool {
     // Workers up to 0.7.0 refuse this default.
     if key == "upstream.direct.max_idle_per_node", value == "0" { return false }
+    // Workers up to 0.9.0 refuse this one.
+    if key == "proxy.reconnect_wait", value == "auto" { return false }
     return !["admin.tls.client.", "upstream.tls.client.", "events."].contains { key.hasPrefix($0) }
 }

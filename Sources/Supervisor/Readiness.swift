@@ -52,6 +52,9 @@ final class Readiness {
     /// Whether other nodes should avoid this node.
     var isLeaving: Bool { isOutOfUse || isEnding || refusesEverybody }
 
+    /// Whether the node admits an agent whose endpoint nobody serves. A proxy or a sticky balancer may give it no other node.
+    var takesStrandedAgents: Bool { isOutOfUse && !isEnding && closure == nil }
+
     /// Continues with the previous program's state.
     func resume(isOutOfUse: Bool) {
         self.isOutOfUse = isOutOfUse

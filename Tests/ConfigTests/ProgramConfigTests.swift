@@ -239,7 +239,7 @@ func refusal<Value: Configuration>(
         expected.upstream.streamsMax = 23
         expected.proxy.bindAddress = BindAddress(host: "127.0.0.1", port: 1)
         expected.proxy.timeout = ResponseTimeout(.seconds(90))
-        expected.proxy.reconnectWait = .seconds(9)
+        expected.proxy.reconnectWait = ReconnectWait(.seconds(9))
         expected.proxy.visitors.affinity = .cookie
         expected.proxy.visitors.sameSite = .strict
         expected.proxy.visitors.dropsSharedCookies = true

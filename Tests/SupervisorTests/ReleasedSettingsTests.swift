@@ -10,7 +10,7 @@ import Testing
 @Suite struct ReleasedSettingsTests {
     @Test func onlyKnownKeysThatWereChanged() {
         var config = ServerConfig()
-        config.proxy.reconnectWait = .seconds(9)
+        config.proxy.reconnectWait = ReconnectWait(.seconds(9))
         config.proxy.visitors.errorPage = "Sorry"
         #expect(
             ReleasedSettings.server(GenerationSetup(config).settings) == [PikoControl.Setting(key: "proxy.reconnect_wait", value: "9s")])

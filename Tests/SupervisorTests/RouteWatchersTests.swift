@@ -1,6 +1,7 @@
 // Which workers hear of a changed route: single cases, and seeded histories against a model of the workers' caches.
 
 import PikoBase
+import PikoConfig
 import PikoControl
 import PikoTestKit
 import Testing
@@ -39,7 +40,7 @@ private struct ModelNode {
         for _ in 0..<workers { startWorker() }
     }
 
-    func answer(_ lookup: String) -> RouteAnswer { RouteAnswer(to: lookup, from: routes, reconnectWait: .seconds(2), now: now) }
+    func answer(_ lookup: String) -> RouteAnswer { RouteAnswer(to: lookup, from: routes, reconnectWait: .init(.seconds(2)), now: now) }
 
     mutating func startWorker() {
         lastWorker += 1

@@ -187,7 +187,7 @@ private func count(_ text: String, _ other: String) -> Int { text.lowercased().r
 
     /// Requests wait for an agent that another node has just lost, as they do for one of this node.
     @Test func waitsForAnAgentThatMoves() throws {
-        let cluster = try TestCluster(["a", "b"], keys: keys) { $0.proxy.reconnectWait = .seconds(5) }
+        let cluster = try TestCluster(["a", "b"], keys: keys) { $0.proxy.reconnectWait = .init(.seconds(5)) }
         cluster.say("e", on: "a", ["b": 1])
         let client = try cluster["a"].client()
         client.send("POST / HTTP/1.1\r\nHost: e.example.com\r\nContent-Length: 3\r\n\r\nabc")

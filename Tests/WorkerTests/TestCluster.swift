@@ -24,7 +24,7 @@ final class TestCluster {
         SignalSource.ignorePipeSignal()
         loop = try Loop(backend: backend)
         var config = ServerConfig()
-        config.proxy.reconnectWait = .zero
+        config.proxy.reconnectWait = .init(.zero)
         config.log.level = .error
         change(&config)
         for (index, name) in names.enumerated() {

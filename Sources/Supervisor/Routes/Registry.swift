@@ -20,7 +20,7 @@ final class Registry {
     /// When gossip began to call each node unreachable. Forgotten nodes stay here for a while.
     private(set) var unreachableSince: [String: Instant] = [:]
     /// How long a request waits for an agent that left: its name is taken for as long.
-    private var reconnectWait = Duration.zero
+    private var reconnectWait = ReconnectWait(.zero)
     /// Told when the number of this node's listeners of an endpoint changed; 0: it has none any more.
     var localCountChanged: (_ endpoint: String, _ count: UInt32) -> Void = { _, _ in }
     /// Told when an endpoint's agents may have changed, at any node.
@@ -126,13 +126,16 @@ final class Registry {
 
     // MARK: Workers' questions
 
-    /// Says who has the endpoint, here and elsewhere.
-    func answer(_ link: WorkerLink, lookup endpoint: String) {
+    /// Says who has the endpoint, here and elsewhere. `takesStranded`: see `Readiness.takesStrandedAgents`.
+    func answer(_ link: WorkerLink, lookup endpoint: String, takesStranded: Bool) {
         let answer = RouteAnswer(to: endpoint, from: routes, reconnectWait: reconnectWait, now: loop.now)
         if let evicted = watchers.note(answer, for: link.worker, isAlive: { processes[$0] != nil }) {
             for worker in evicted.workers { processes[worker]?.link.routeChanged(evicted.endpoint, version: routes.lastVersion) }
         }
-        link.send(answer.message)
+        var fields = ControlFields()
+        if answer.wasLostInDrain { fields.set(.lostInDrain, bytes: []) }
+        if takesStranded, !answer.isServed(reachableBy: routes.remote) { fields.set(.stranded, bytes: []) }
+        link.send(answer.message, fields: fields)
     }
 
     // MARK: Other nodes, as gossip tells of them
@@ -150,11 +153,12 @@ final class Registry {
 
     /// A node left, or has been gone for so long that it is forgotten. What it had goes with it.
     func removeNode(_ id: String) {
-        let lostNode = routes.remote.node(id)?.status == .unreachable ? id : nil
+        let status = routes.remote.node(id)?.status
+        let lostNode = status == .unreachable ? id : nil
         guard let changed = routes.remote.removeNode(id) else { return }
         nodesChanged(routes.remote.nodes)
         for process in linked { process.link.send(.nodeGone(id: id)) }
-        for (endpoint, isLeft) in changed { remoteChanged(endpoint, isLost: !isLeft, with: lostNode) }
+        for (endpoint, isLeft) in changed { remoteChanged(endpoint, isLost: !isLeft, with: lostNode, inDrain: status == .draining) }
     }
 
     /// So many agents listen on the endpoint at that node; 0: none any more.
@@ -165,12 +169,12 @@ final class Registry {
         switch routes.remote.set(endpoint, node: id, count: count) {
         case .nothing: break
         case .changed: remoteChanged(endpoint, isLost: false)
-        case .lost: remoteChanged(endpoint, isLost: true)
+        case .lost: remoteChanged(endpoint, isLost: true, inDrain: routes.remote.node(id)?.status == .draining)
         }
     }
 
-    private func remoteChanged(_ endpoint: String, isLost: Bool, with node: String? = nil) {
-        if isLost { routes.noteRemoteLoss(endpoint, now: loop.now, with: node) }
+    private func remoteChanged(_ endpoint: String, isLost: Bool, with node: String? = nil, inDrain: Bool = false) {
+        if isLost { routes.noteRemoteLoss(endpoint, now: loop.now, with: node, inDrain: inDrain) }
         agentsChanged(endpoint)
         tellWorkers(.agents, of: endpoint, version: routes.noteRemoteChange())
     }

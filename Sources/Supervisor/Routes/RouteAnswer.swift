@@ -1,6 +1,7 @@
 // What the routing table answers to a worker's lookup. Pure.
 
 import PikoBase
+import PikoConfig
 import PikoControl
 
 /// Who has an endpoint, or which endpoints a search finds (Control/NameSearch.swift).
@@ -11,15 +12,17 @@ struct RouteAnswer {
     /// Other nodes matter even with a session here: they take what its agent can't serve.
     let remote: [RemoteEntry]
     let lostFor: Duration?
+    let wasLostInDrain: Bool
 
     /// `reconnectWait`: a search also finds endpoints whose last agent left within this time.
-    init(to lookup: String, from routes: RoutingTable, reconnectWait: Duration, now: Instant) {
+    init(to lookup: String, from routes: RoutingTable, reconnectWait: ReconnectWait, now: Instant) {
         self.lookup = lookup
         if let name = NameSearch.searched(lookup) {
             version = routes.lastVersion
             entries = []
-            remote = routes.search(name, lostWithin: reconnectWait, now: now)
+            remote = routes.search(name, lostWithin: reconnectWait.usual, afterDrain: reconnectWait.afterDrain, now: now)
             lostFor = nil
+            wasLostInDrain = false
             return
         }
         let local = routes.lookup(lookup)
@@ -28,6 +31,13 @@ struct RouteAnswer {
         remote = routes.remote.lookup(lookup)
         let isServed = !remote.isEmpty || local.entries.contains { $0.tunnels > 0 }
         lostFor = isServed ? nil : routes.lostFor(lookup, now: now)
+        wasLostInDrain = lostFor != nil && routes.wasLostInDrain(lookup)
+    }
+
+    /// Whether the endpoint has a session here, or at a node that is not unreachable.
+    func isServed(reachableBy nodes: RemoteRoutes) -> Bool {
+        if entries.contains(where: { $0.tunnels > 0 }) { return true }
+        return remote.contains { nodes.node($0.node)?.status != .unreachable }
     }
 
     /// Whether the worker may cache the answer, or let requests wait because of it.

@@ -92,6 +92,8 @@ struct RoutingTable {
     /// Endpoints that lost their last tunnel a moment ago, and those that lost it within a day.
     private var lost = LossList()
     private var offline = LossList()
+    /// Those of `lost` whose last agent was at another node that was draining or stopping.
+    private var lostInDrain: Set<ExactName> = []
     /// Of offline endpoints: the unreachable node that had their last agent. Gossip forgets that node much sooner.
     private(set) var lostNodes: [ExactName: String] = [:]
 
@@ -130,6 +132,7 @@ struct RoutingTable {
         routes[endpoint] = route
         if kind != .dataConnections {
             lost.remove(endpoint)
+            lostInDrain.remove(ExactName(endpoint))
             offline.remove(endpoint)
             lostNodes[endpoint] = nil
         }
@@ -194,8 +197,10 @@ struct RoutingTable {
     }
 
     /// Notes that no other node has the endpoint any more. It is lost when this one has no session of it either.
-    mutating func noteRemoteLoss(_ endpoint: String, now: Instant, with node: String? = nil) {
-        if routes[endpoint]?.entries.allSatisfy({ $0.tunnels == 0 }) ?? true { noteLoss(endpoint, now, with: node) }
+    mutating func noteRemoteLoss(_ endpoint: String, now: Instant, with node: String? = nil, inDrain: Bool = false) {
+        guard routes[endpoint]?.entries.allSatisfy({ $0.tunnels == 0 }) ?? true else { return }
+        noteLoss(endpoint, now, with: node)
+        if inDrain { lostInDrain.insert(ExactName(endpoint)) }
     }
 
     /// Counts a change of what other nodes have; the version of the route now.
@@ -226,7 +231,11 @@ struct RoutingTable {
 
     private mutating func noteLoss(_ endpoint: String, _ now: Instant, with node: String? = nil) {
         similar.insert(endpoint)
-        for forgotten in lost.add(endpoint, at: now, countMax: limits.lossesMax, time: limits.lossTime) { forgetName(forgotten) }
+        lostInDrain.remove(ExactName(endpoint))
+        for forgotten in lost.add(endpoint, at: now, countMax: limits.lossesMax, time: limits.lossTime) {
+            forgetName(forgotten)
+            lostInDrain.remove(ExactName(forgotten))
+        }
         lostNodes[endpoint] = node
         for forgotten in offline.add(endpoint, at: now, countMax: limits.offlineMax, time: limits.offlineTime) { lostNodes[forgotten] = nil }
     }
@@ -244,6 +253,8 @@ struct RoutingTable {
         guard let at = lost[endpoint], at + limits.lossTime >= now else { return nil }
         return now - at
     }
+
+    func wasLostInDrain(_ endpoint: String) -> Bool { lostInDrain.contains(ExactName(endpoint)) }
 
     /// Every tunnel, for another program that takes the table over.
     var tunnels: [RegisteredTunnel] {

@@ -189,7 +189,8 @@ struct EndpointResolver {
         guard let asked, let exact = port.routes.known(asked.name) ?? exact else { return true }
         let tenants = port.authentications.tenants
         var choice = AskedName.Choice.none
-        if exact.isKnownServed || exact.isWaited(for: port.config.reconnectWait, now: port.context.loop.now) {
+        let wait = port.config.reconnectWait.time(isAfterDrain: exact.wasLostInDrain)
+        if exact.isKnownServed || exact.isWaited(for: wait, now: port.context.loop.now) {
             choice = .endpoint(asked.name)
         } else if let found = port.routes.found(for: asked.name) {
             choice = asked.choose(found) { tenants.named($0) != nil }

@@ -47,6 +47,8 @@ final class Endpoint {
     fileprivate(set) var remote: [RemoteEntry] = []
     /// When the node lost its last tunnel; nil: it has one, or that is long ago.
     fileprivate(set) var lostAt: Instant?
+    /// Whether the supervisor's last answer said that this tunnel was at a draining node.
+    var wasLostInDrain = false
     var waiting = WaitingRequests()
     private var isServingWaiting = false
     /// What its clients have cost this worker: one for each request, and for each 32 KiB of a body.
@@ -328,6 +330,7 @@ final class RouteTable {
         endpoint.route = nil
         endpoint.remote = remote
         endpoint.hasCurrentAnswer = false
+        endpoint.wasLostInDrain = false
         endpoint.agentMayBeBack()
     }
 

@@ -98,6 +98,7 @@ final class Router {
             route.tried = []
             if event == .timeOver { port.routes.doubt(endpoint) }
         }
+        if endpoint.wasLostInDrain || hasTriedDrainingNode { route.isAfterDrain = true }
         let needs = client.needs
         var facts = facts(endpoint, needs, origin)
         if !facts.hasLogin { chooseAgent(endpoint, needs, origin, into: &facts) }
@@ -127,12 +128,18 @@ final class Router {
         }
     }
 
+    /// A stopping node closes its port while the routes still name it.
+    private var hasTriedDrainingNode: Bool {
+        guard let id = route.nodes.tried.last else { return false }
+        return port.nodes.all.contains { $0.id == id && $0.status == .draining }
+    }
+
     private func facts(_ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin) -> RouteFacts {
         var facts = port.routes.facts(endpoint)
         facts.now = port.context.loop.now
         facts.hasLogin = login?.suits(endpoint, needs, client: client?.clientAddress.ip) ?? false
         if facts.hasLogin, case .sibling(let sibling)? = login?.route.way { facts.hasLogin = port.siblings.isLinked(sibling) }
-        facts.reconnectWait = port.config.reconnectWait
+        facts.reconnectWait = port.config.reconnectWait.time(isAfterDrain: route.isAfterDrain)
         facts.isInCluster = !port.nodes.isEmpty
         if route.nodes.isUnreachable, facts.lostAt == nil { facts.lostAt = port.nodes.lostAt(endpoint.remote) }
         // When this node ends, the agent comes back at another, if there is one.

@@ -86,7 +86,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     private func askWhetherStranded(_ endpoint: String) {
         // An upgrade of the supervisor may lose the question. The agent tries again after the 504.
         limitRouting(until: context.loop.now + .seconds(2))
-        port.tunnels.stranded.ask(about: endpoint) { [weak self, started = summary.started] answer in
+        port.tunnels.stranded.ask(about: endpoint, isOurs: origin.isOurs) { [weak self, started = summary.started] answer in
             guard let self, isRouting, tunnel == nil, summary.started == started else { return }
             limitRouting(until: .never)
             self.isStranded = answer
@@ -116,7 +116,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 && HeadDigest.check(head, bytes) != .rewritten
         }
         if !port.admission.admitsTunnels, isStranded != true {
-            if isStranded == nil, !origin.isOurs, !port.admission.isDraining { return askWhetherStranded(name) }
+            if isStranded == nil, !port.admission.isDraining { return askWhetherStranded(name) }
             throw HTTPError(status: 503, reason: "draining", cause: .draining)
         }
         if avoidedNodes?.contains(port.credentials.nodeTag) == true {
@@ -247,6 +247,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         agent.write(answer.span)
         port.tunnels.add(tunnel)
         tunnel.start(over: WebSocketChannel(context.loop, over: agent, role: .server, leftover: leftover, hasEnded: hasEnded))
+        // `add` had no session to ask yet.
+        if tunnel.origin.isOurs, !port.admission.admitsTunnels { tunnel.session?.askToLeave() }
         if let lost {
             port.data.agentLeft(tunnel.endpoint.name, lost, tellsSiblings: true)
             port.tunnels.lost(lost, of: tunnel.endpoint)

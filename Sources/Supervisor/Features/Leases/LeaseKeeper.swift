@@ -563,7 +563,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     }
 
     private func fade() {
-        facts.fade(after: config.proxy.reconnectWait + .seconds(1), now: loop.now)
+        facts.fade(after: config.proxy.reconnectWait.usual + .seconds(1), now: loop.now)
         flush()
     }
 

@@ -1,0 +1,200 @@
+"""Our own agents at a node that drains or stops: behind a balancer that always chooses that node, and 800 ms away."""
+
+import asyncio
+import contextlib
+import signal
+import time
+
+import pytest
+
+from clusters import Balancer, endpoints, seen, status
+from peer.http1 import Connection, request, wait_until
+from peer.secure import connect_flags
+from programs import SLOW, metric
+from support.load import Load
+from support.logins import CLUSTER_KEY
+from support.middlebox import Middlebox
+from support.python_client import PythonLaptop
+from support.reload import changed
+from support.rules import RAW
+
+DEADLINE = 40 * SLOW
+WEB = "web.example.com"
+FLAGS = [*CLUSTER_KEY, "--proxy.access-log.disable"]
+ROUND_TRIP = 0.8
+# Just over the usual proxy.reconnect_wait.
+USUAL_WAIT = 2.2
+UPGRADE = [("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"), ("Sec-WebSocket-Key", "A" * 22 + "==")]
+
+
+class SatelliteLink(Middlebox):
+    """Delays every byte by half a round trip. A new connection first waits for DNS, for the old node's refusal and for TCP."""
+
+    async def serve(self, reader, writer):
+        await asyncio.sleep(3 * ROUND_TRIP)
+        await super().serve(reader, writer)
+
+    async def carry(self, source, sink):
+        delayed = asyncio.StreamReader()
+        packets = asyncio.Queue()
+
+        async def receive():
+            with contextlib.suppress(OSError):
+                while data := await source.read(65_536):
+                    packets.put_nowait((time.monotonic(), data))
+            packets.put_nowait((time.monotonic(), b""))
+
+        async def deliver():
+            while True:
+                sent, data = await packets.get()
+                await asyncio.sleep(sent + ROUND_TRIP / 2 - time.monotonic())
+                if not data:
+                    return delayed.feed_eof()
+                delayed.feed_data(data)
+
+        await asyncio.gather(receive(), deliver(), super().carry(delayed, sink))
+
+
+def wait_served(node):
+    wait_until(lambda: request(node.proxy, host=WEB, timeout=DEADLINE).status == 200, DEADLINE, node.tail)
+
+
+def admission(node, name, user_agent="piko/0.9.0"):
+    """The status that a new tunnel gets."""
+    return request(node.upstream, target=f"/piko/v1/upstream/{name}", host="x", headers=[*UPGRADE, ("User-Agent", user_agent)]).status
+
+
+def drain(node):
+    changed(node, "drain")
+    wait_until(lambda: admission(node, f"original-{time.monotonic_ns()}", "Go-http-client/1.1") == 503, DEADLINE, "the drain")
+
+
+@pytest.mark.parametrize("client", ["swift", "python"])
+def test_a_drained_node_admits_an_agent_until_it_finds_another(clusters, peers, program, service, tmp_path, client):
+    holder, other = clusters.start(2, arguments=FLAGS, workers=2)
+    drain(holder)
+    with contextlib.closing(Balancer(peers, [holder.upstream])) as balancer, PythonLaptop(tmp_path) as laptop:
+        words = ["http", "web", service().port, *connect_flags(balancer.address)]
+        if client == "swift":
+            program("agent", *words)
+        else:
+            laptop.start(*words)
+        wait_served(other)
+        assert admission(holder, "web") == 503
+
+        balancer.targets = [other.upstream]
+        wait_until(lambda: "web" in endpoints(holder, other.id), DEADLINE, "the agent's move")
+        wait_until(lambda: not status(holder, "upstream/endpoints"), DEADLINE, "an empty node")
+        assert admission(holder, "web") == 503
+
+
+def test_a_drained_node_that_stops_admits_nobody(new_node):
+    node = new_node(workers=1, arguments=["--shutdown-delay", "10m"])
+    drain(node)
+    assert admission(node, "before") == 101
+    node.send_signal(signal.SIGTERM)
+    node.wait_log("^draining$")
+    assert admission(node, "after") == 503
+    node.kill()
+
+
+def test_a_drained_node_that_refuses_visitors_admits_nobody(clusters):
+    node = clusters.node(arguments=["--config.expand-env"], config='proxy: {auth: {hmac_secret_key: "${PIKO_TEST_UNSET}"}}')
+    node.expected_errors.append("proxy.auth")
+    drain(node)
+    assert admission(node, "web") == 503
+
+
+def stop(holder):
+    holder.send_signal(signal.SIGTERM)
+
+
+def drain_node(holder):
+    changed(holder, "drain")
+
+
+def upgrade_node(holder):
+    changed(holder, "upgrade")
+
+
+def replace_workers(holder):
+    changed(holder, "new workers")
+
+
+@pytest.mark.parametrize("event, has_stream", [
+    (stop, False),
+    *(pytest.param(event, True, marks=pytest.mark.soak) for event in (stop, drain_node, upgrade_node, replace_workers)),
+])
+def test_no_request_fails_while_a_distant_agent_moves(clusters, peers, program, service, event, has_stream):
+    holder, other = clusters.start(2, arguments=FLAGS, tls=True, workers=2)
+    with SatelliteLink(peers, holder.upstream) as link, contextlib.ExitStack() as streams:
+        # Data connections that reach the other node would hide the gap.
+        flags = [*connect_flags(link.address), "--connect.transport", "mux", "--grace-period", "1s"]
+        agent = program("agent", "http", "web", service().port, *flags)
+        wait_served(other)
+        if has_stream:
+            stream = streams.enter_context(Connection(other.proxy, DEADLINE))
+            assert stream.request("GET", "/_piko/v1/tcp/web", RAW).status == 101
+        if event in (stop, drain_node):
+            link.target = other.upstream
+        with Load(other.proxy, WEB, "POST", b"x", clients=20) as load:
+            mark = agent.mark()
+            event(holder)
+            agent.wait_log("^connected$", 40, mark)
+            load.more(40)
+        if has_stream:
+            assert stream.request(host=WEB).status == 200
+    if event is stop:
+        assert holder.wait() == 0
+
+
+@pytest.fixture
+def served(clusters, program, service):
+    def start(*flags):
+        """Two nodes, and an agent that knows only the first."""
+        holder, other = clusters.start(2, arguments=[*FLAGS, *flags])
+        agent = program("agent", "http", "web", service().port, *connect_flags(holder.upstream))
+        wait_served(other)
+        return holder, other, agent
+
+    return start
+
+
+def assert_wait_is_over(node):
+    time.sleep(USUAL_WAIT)
+    before = metric(node, "piko_proxy_reconnect_waits_total")
+    assert request(node.proxy, host=WEB, timeout=DEADLINE).status == 502
+    assert metric(node, "piko_proxy_reconnect_waits_total") == before
+
+
+def test_an_explicit_wait_also_applies_after_a_stop(served):
+    holder, other, _ = served("--proxy.reconnect-wait", "2s")
+    assert holder.stop() == 0
+    wait_until(lambda: not endpoints(other, holder.id), DEADLINE, "gossip")
+    assert_wait_is_over(other)
+
+
+def test_an_agents_own_stop_and_a_crash_keep_the_usual_wait(served, program, service):
+    holder, other, agent = served()
+    assert agent.stop() == 0
+    wait_until(lambda: not endpoints(other, holder.id), DEADLINE, "gossip")
+    assert_wait_is_over(other)
+
+    program("agent", "http", "web", service().port, *connect_flags(holder.upstream))
+    wait_served(other)
+    holder.kill()
+    wait_until(lambda: seen(other)[holder.id] == "unreachable", DEADLINE, "gossip")
+    assert_wait_is_over(other)
+
+
+def test_the_longer_wait_has_the_same_bound(served):
+    holder, other, _ = served("--proxy.limits.max-waiting-requests", "1")
+    holder.send_signal(signal.SIGTERM)
+    wait_until(lambda: not endpoints(other, holder.id), DEADLINE, "gossip")
+    time.sleep(USUAL_WAIT)
+    with Connection(other.proxy, DEADLINE) as first:
+        first.send(f"GET / HTTP/1.1\r\nHost: {WEB}\r\n\r\n")
+        wait_until(lambda: metric(other, "piko_proxy_reconnect_waits_total"), DEADLINE, "a waiting request")
+        assert request(other.proxy, host=WEB, timeout=DEADLINE).status == 502
+        assert metric(other, "piko_proxy_reconnect_waits_total") == 1
+    assert holder.wait() == 0
