@@ -69,8 +69,9 @@ final class HTTPService: TunnelService, ChecksVisitors {
     private var tls: TLSTarget?
     /// nil: the service has an address and no name, or may be talked to where it was.
     fileprivate private(set) var moves: MoveWatch?
-    /// nil: `max_idle_conns` is a number.
+    /// Both nil: `max_idle_conns` is a number.
     fileprivate let slots: SlotWatch?
+    fileprivate let reuse: ReuseWatch?
 
     /// Every request that waits in it keeps the service alive.
     fileprivate private(set) lazy var http2 = HTTP2Pool(context.loop, settings, memory: dialer.memory, moves: moves) {
@@ -117,7 +118,8 @@ final class HTTPService: TunnelService, ChecksVisitors {
             pool.lastingMax = settings.idleMax
             pool.idleMax = max(settings.idleMax, dialer.memory.idleConnectionsMax)
         }
-        slots = settings.keepsSurplus ? SlotWatch(loop, pool: pool, metrics: metrics) : nil
+        reuse = settings.keepsSurplus ? ReuseWatch(loop, pool: pool, metrics: metrics) : nil
+        slots = reuse.map { [pool] in SlotWatch(loop, pool: pool, metrics: metrics, reuse: $0) }
         super.init()
         watchMoves(loop)
     }
@@ -195,8 +197,8 @@ final class HTTPService: TunnelService, ChecksVisitors {
 
     /// A new connection to the service.
     fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ChannelDial {
-        connect(tls: tls) { [pool, dialer, moves, slots] result in
-            completion(result.map { ServiceUpstream($0, pool: pool, dialer: dialer, moves: moves, slots: slots) })
+        connect(tls: tls) { [pool, dialer, moves, slots, reuse] result in
+            completion(result.map { ServiceUpstream($0, pool: pool, dialer: dialer, moves: moves, slots: slots, reuse: reuse) })
         }
     }
 
@@ -228,9 +230,15 @@ private final class ServiceUpstream: HTTPUpstream {
     private let dialer: Dialer
     private let unreadBytesMax: UInt32?
     private let slots: SlotWatch?
+    private let reuse: ReuseWatch?
+    /// The exchanges that ended well on it.
+    private var answers = 0
+    /// Whether the service may have left the request's body unread. It would take that body for the next visitor's request.
+    var mayHoldBody = false
 
-    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?) {
+    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?, reuse: ReuseWatch?) {
         self.slots = slots
+        self.reuse = reuse
         self.dialer = dialer
         unreadBytesMax = dialer.unreadBytesMax
         self.moves = moves
@@ -253,7 +261,17 @@ private final class ServiceUpstream: HTTPUpstream {
 
     override func ended() { moves?.connectionEnded() }
 
+    override func closedWhileIdle() { closedByService() }
+
+    func closedByService() {
+        if answers == 1, !isDedicated { reuse?.closedByService(idleSince: idleSince) }
+    }
+
     override func becameIdle() {
+        answers += 1
+        if answers > 1 { reuse?.note(.secondAnswer) }
+        // A login belongs to its connection, which no other visitor gets.
+        if mayHoldBody, !isDedicated, let reuse { return reuse.end(self) }
         if isOutdated || hasShrunkBuffer { return giveUp() }
         slots?.check()
     }
@@ -276,6 +294,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var link: LinkGate?
     /// Why the service is unreachable, while the answer waits for the rest of an inspected body.
     private var delayedError: DialError?
+    /// The HTTP/1.1 connection that has the current request, if that has a body and the service has no TLS.
+    private var bodyCarrier: ServiceUpstream?
     /// The request at hand was sent over a connection that had served others before.
     private var usedKeptConnection = false
     /// How often an HTTP/2 service may refuse one request.
@@ -379,7 +399,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             switch outcome {
             case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))
             case .http1(let channel?):
-                send(over: ServiceUpstream(channel, pool: service.pool, dialer: service.dialer, moves: service.moves, slots: service.slots))
+                let upstream = ServiceUpstream(
+                    channel, pool: service.pool, dialer: service.dialer, moves: service.moves, slots: service.slots, reuse: service.reuse)
+                send(over: upstream)
             case .http1(nil): if isRouting { sendOverHTTP1() }
             case .failed(let error): if isRouting { unreachable(error) }
             }
@@ -388,15 +410,25 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     private func send(over upstream: HTTPUpstream) {
         usedKeptConnection = false
-        if isRouting { proceed(with: upstream) } else { upstream.closeIfIdle() }
+        if isRouting { begin(on: upstream) } else { upstream.closeIfIdle() }
+    }
+
+    private func begin(on upstream: HTTPUpstream) {
+        let hasBody = head.isChunked || head.contentLength ?? 0 > 0
+        bodyCarrier = hasBody && !service.context.settings.isServiceSecure ? upstream as? ServiceUpstream : nil
+        proceed(with: upstream)
     }
 
     private func sendOverHTTP1() {
+        if !head.method.isIdempotent || hasLongBody, let reuse = service.reuse, !reuse.permitsReuse() {
+            reuse.makeRoom()
+            return proceedWithNewConnection()
+        }
         // A long body can't be sent again when a kept connection turns out to be dead.
         let isFresh = service.pool.next.map { context.loop.now - $0.idleSince < HTTPUpstream.doubtAfter } ?? false
         if head.method.isIdempotent || !hasLongBody || isFresh, runs < RunCount.max - 1, let kept = service.pool.take() {
             usedKeptConnection = true
-            proceed(with: kept)
+            begin(on: kept)
         } else {
             proceedWithNewConnection()
         }
@@ -451,6 +483,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     /// A connection that was kept may have been closed by the service just when the request went out: worth one more, on a
     /// new connection.
     override func upstreamFailed(_ failure: UpstreamFailure) -> Bool {
+        if case .broke(_, let stale as ServiceUpstream) = failure { stale.closedByService() }
         guard case .broke(isRepeatable: true, let stale) = failure else { return false }
         if let stream = stale?.channel as? HTTP2Channel, summary.attempts < (stream.wasRefused ? Self.refusalsMax : 2) {
             sendToService(alone: !stream.wasRefused)
@@ -471,6 +504,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture?.setHead(bytes, of: .response)
         // The agent's own answers have no first byte.
         guard summary.firstByte != nil else { return }
+        if status >= 300 { bodyCarrier?.mayHoldBody = true }
         if listener.settings.suggestsRewrite { adviseOnHost(status) }
         if let wait = slotWait.take() {
             wait.answered()
@@ -503,6 +537,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     override func exchangeFinished() {
         slotWait = nil
+        bodyCarrier = nil
         _ = HeldBody.cancel(self)
         link.take()?.finished(self)
         warnOfRefusedResponse()

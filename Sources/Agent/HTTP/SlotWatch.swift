@@ -26,6 +26,7 @@ final class SlotWatch {
             let time = watch.loop.now - started
             watch.fastest = min(watch.fastest ?? time, time)
             watch.machine.noteAnswer(after: time)
+            if watch.machine.wasLetIn(ticket, now: watch.loop.now) { watch.reuse.note(.closeFreedSlot) }
             watch.machine.accept(ticket, now: watch.loop.now)
             watch.checkSoon()
         }
@@ -36,14 +37,16 @@ final class SlotWatch {
     private let loop: Loop
     private let pool: UpstreamPool
     private let metrics: EndpointMetrics
+    private let reuse: ReuseWatch
     private var machine = SlotMachine()
     private var fastest: Duration?
     private var timer: CallbackTimer?
 
-    init(_ loop: Loop, pool: UpstreamPool, metrics: EndpointMetrics) {
+    init(_ loop: Loop, pool: UpstreamPool, metrics: EndpointMetrics, reuse: ReuseWatch) {
         self.loop = loop
         self.pool = pool
         self.metrics = metrics
+        self.reuse = reuse
         timer = CallbackTimer(loop) { [weak self] in self?.check() }
     }
 

@@ -24,9 +24,8 @@ struct SlotMachine {
     /// Both signs can mislead. So a connection also becomes overdue after this time, if another has been idle for `spareAfter`.
     private static let patienceMax = Duration.milliseconds(2_500)
     private static let spareAfter = Duration.milliseconds(500)
-    /// Each close holds one of Linux's 28,232 local ports for a minute. These two permit 5,000 closes in any minute.
+    /// This permits 5,000 closes in any minute.
     static let burstMax = 2_000
-    static let closeInterval = Duration.milliseconds(20)
 
     private var waitingSince: [Ticket: Instant] = [:]
     private var nextTicket: Ticket = 0
@@ -44,8 +43,7 @@ struct SlotMachine {
     /// Whether a waiting connection was answered soon after the latest close. Closes then go on, in whatever order the service accepts.
     private var hasCloseHelped = false
     private var answerTimes: [Duration] = []
-    /// When the rate limit will permit a whole burst again.
-    private var refilledAt = Instant(nanoseconds: 0)
+    private var closes = CloseBudget(burstMax: burstMax)
 
     var isWaiting: Bool { !waitingSince.isEmpty }
 
@@ -73,9 +71,15 @@ struct SlotMachine {
         answerTimes.append(time)
     }
 
+    /// Whether an answer on this connection follows soon on a close that it has waited for.
+    func wasLetIn(_ ticket: Ticket, now: Instant) -> Bool {
+        guard let closedAt, let since = waitingSince[ticket] else { return false }
+        return since < closedAt && now - closedAt < Self.patienceMax
+    }
+
     /// The service has accepted this connection, and so probably all earlier ones.
     mutating func accept(_ ticket: Ticket, now: Instant) {
-        if let closedAt, let since = waitingSince[ticket], since < closedAt, now - closedAt < Self.patienceMax { hasCloseHelped = true }
+        if wasLetIn(ticket, now: now) { hasCloseHelped = true }
         firstFresh = max(firstFresh, ticket)
         if ticket >= firstAfterOverdue { overdue.removeAll() }
         // A port forwarder may reorder a burst, so this connection may have taken a slot that was freed for another.
@@ -108,8 +112,7 @@ struct SlotMachine {
             hasCloseHelped = false
         }
         guard closesDue > 0 else { return .keep }
-        guard refilledAt - now < Self.closeInterval * Self.burstMax else { return .limited }
-        refilledAt = max(refilledAt, now) + Self.closeInterval
+        guard closes.take(now: now) else { return .limited }
         closesDue -= 1
         closedAt = now
         return .close

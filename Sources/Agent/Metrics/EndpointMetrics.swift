@@ -58,6 +58,8 @@ final class EndpointMetrics {
     /// See `SlotMachine`.
     var slotsFreed: UInt64 = 0
     var slotLimitHits: UInt64 = 0
+    /// See `ReuseWatch`.
+    var serviceResets: UInt64 = 0
 
     init(endpoint: String) {
         self.endpoint = endpoint
@@ -120,6 +122,8 @@ enum AgentMetricsText {
         for endpoint in endpoints { metrics.value(endpoint.slotsFreed, [("endpoint", endpoint.endpoint)]) }
         metrics.family("piko_agent_idle_closes_delayed_total", .counter, "Times that the rate limit delayed closing an idle connection.")
         for endpoint in endpoints { metrics.value(endpoint.slotLimitHits, [("endpoint", endpoint.endpoint)]) }
+        metrics.family("piko_agent_idle_resets_total", .counter, "Idle connections to the service that were reset to spare local ports.")
+        for endpoint in endpoints { metrics.value(endpoint.serviceResets, [("endpoint", endpoint.endpoint)]) }
     }
 
     /// Appends the metrics of the listeners' connections to the server.

@@ -82,6 +82,9 @@ open class HTTPUpstream: ChannelDelegate {
     /// An exchange ended well and the connection waits for the next one.
     open func becameIdle() {}
 
+    /// The peer has closed or reset the connection while it waited.
+    open func closedWhileIdle() {}
+
     /// A pool keeps one such connection beyond its idle timeout.
     open var isReserve: Bool { false }
 
@@ -136,6 +139,13 @@ open class HTTPUpstream: ChannelDelegate {
     /// Ends the connection if it waits; one in use ends with its exchange.
     public final func closeIfIdle() {
         if isIdle { close() }
+    }
+
+    /// Ends a waiting connection with a reset.
+    public final func resetIfIdle() {
+        guard isIdle else { return }
+        pool?.remove(self)
+        discard()
     }
 
     /// Ends an exchange in good order: the connection waits for the next one.
@@ -208,6 +218,7 @@ open class HTTPUpstream: ChannelDelegate {
 
     public override final func channelEnded(_ channel: Channel) {
         guard let connection else {
+            closedWhileIdle()
             pool?.remove(self)
             close()
             return
@@ -220,6 +231,7 @@ open class HTTPUpstream: ChannelDelegate {
     }
 
     public override final func channelFailed(_ channel: Channel, error: ChannelError) {
+        if isIdle { closedWhileIdle() }
         isDead = true
         if connection == nil { pool?.remove(self) }
         ended()
