@@ -280,9 +280,16 @@ def family_of(host: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in host else socket.AF_INET
 
 
-async def dial(host: str, port: int, failed_at: Callable[[Address], float] = lambda _: 0) -> Socket:
-    """Connects to the first address that answers. The latest to fail comes last; `failed_at` is monotonic time, or 0 for never."""
-    addresses = sorted(await resolve(host, port), key=failed_at)
+async def dial(host: str, port: int) -> Socket:
+    return await dial_any(await resolve(host, port))
+
+
+async def dial_any(addresses: list[Address], failed_at: Callable[[Address], float] = lambda _: 0, *, races: bool = False) -> Socket:
+    """Connects to the first address that answers. The latest to fail comes last; `failed_at` is monotonic time, or 0 for never.
+
+    With `races`, all that have not failed lately start together, so the nearest wins.
+    """
+    addresses = sorted(addresses, key=failed_at)
     families: set[socket.AddressFamily] = set()
     sockets: list[socket.socket] = []
     attempts: list[asyncio.Task[tuple[socket.socket, Address]]] = []
@@ -296,6 +303,8 @@ async def dial(host: str, port: int, failed_at: Callable[[Address], float] = lam
 
     def delay_of(address: Address) -> float:
         is_demoted = failed_at(address) > max(0, time.monotonic() - DEMOTION_SECONDS)
+        if races and not is_demoted:
+            return 0
         # An address of the other family is often the same server, over a path that may never work.
         return HEAD_START_SECONDS if is_demoted and family_of(address[0]) in families else NEXT_ADDRESS_SECONDS
 

@@ -102,26 +102,41 @@ class Listener:
     async def _stay_connected(self, answer: Answer) -> None:
         while True:
             began = time.monotonic()
-            await self._sessions[-1].needs_successor.wait()
-            self._connector.avoid(answer.connection.peer)
+            session = self._sessions[-1]
+            await session.needs_successor.wait()
+            if session.is_silent:
+                self._connector.doubt(answer.connection.peer)
+            else:
+                self._connector.avoid(answer.connection.peer)
             if time.monotonic() - began >= STABLE_AFTER:
                 self._wait = FIRST_WAIT
             else:
                 await self._back_off()
-            while True:
-                try:
-                    answer = await self._connect()
-                    break
-                except Exception as error:
-                    await self._back_off(error)
+            answer = await self._replace(session)
 
-    async def _back_off(self, error: Exception | None = None) -> None:
+    async def _replace(self, old: Session) -> Answer:
+        while True:
+            working = None if old.task.done() else old
+            try:
+                return await self._connect()
+            except Exception as error:
+                await self._back_off(error, working)
+
+    async def _back_off(self, error: Exception | None = None, working: Session | None = None) -> None:
+        """The loss of the `working` session starts the waits afresh."""
         if error and str(error) != self._problem:
             self._problem = str(error)
             log.warning("Retrying: %s", error)
-        seconds = LONG_WAITS.get(error.status, self._wait) if isinstance(error, Refused) else self._wait
+        status = error.status if isinstance(error, Refused) else 0
+        seconds = LONG_WAITS.get(status, self._wait) * random.uniform(1, 1.2)
         self._wait = min(2 * self._wait, WAIT_MAX)
-        await asyncio.sleep(seconds * random.uniform(1, 1.2))
+        # The pause after a rejected proxy password protects the user's account, so nothing shortens it.
+        if working is None or status == 407:
+            return await asyncio.sleep(seconds)
+        await asyncio.wait([working.task], timeout=seconds)
+        if working.task.done():
+            self._wait = FIRST_WAIT
+            await self._back_off()
 
     async def _follow(self, session: Session, number: str, node: str) -> None:
         """Makes sure that both ends learn of a cut, even if no packet passes (docs/dev/protocol-notices.md)."""

@@ -18,7 +18,7 @@ from typing import Any
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from ._base import PROGRAM, PYTHON, VERSION, Error, Outage, Refused, json_object, printable
-from ._channel import TLS, Address, Channel, Socket, dial, is_local_name, resolve, within
+from ._channel import TLS, Address, Channel, Socket, dial_any, is_local_name, resolve, within
 from ._http import STATUS_LINE, Head, body
 from ._profile import Claims, Profile, login_fields
 from ._websocket import WebSocket
@@ -26,6 +26,10 @@ from ._websocket import WebSocket
 # A server may hold the first handshake while it orders its certificate.
 ANSWER_SECONDS = 20
 ANSWER_BYTES_MAX = 1024 * 1024
+# A proxy that inspects TLS may never end a refusal's body.
+REFUSAL_SECONDS = 2
+# A node that was silent gets this long for its TLS handshake, and four round trips.
+DOUBTED_SECONDS = 2
 # Many wrong passwords at a proxy would lock the user's account.
 PROXY_PAUSE_SECONDS = 600
 # A server asks only programs named "piko/…" to leave. It resets the others.
@@ -161,6 +165,7 @@ class Connector:
         self._rereads_roots = False
         self._proxy = _proxy(self.url, server.proxy_url)
         self._avoided_at: dict[Address, float] = {}
+        self._doubted: Address | None = None
         self._proxy_paused_until = 0.0
         self._is_password_proven = False
         self._is_password_on_trial = False
@@ -180,6 +185,13 @@ class Connector:
     def avoid(self, peer: Address) -> None:
         """Tries the name's other addresses first from now on."""
         self._avoided_at[peer] = time.monotonic()
+
+    def doubt(self, peer: Address) -> None:
+        """The fault may be our own router's, and the other nodes may be far away. A TLS handshake shows whether the node hangs."""
+        if self._tls and not self._proxy:
+            self._doubted = peer
+        else:
+            self.avoid(peer)
 
     def path(self, endpoint: str) -> str:
         route = "/piko/v1/upstream/" if self._role is Role.AGENT else "/_piko/v1/tcp/"
@@ -248,9 +260,19 @@ class Connector:
         text = printable(f"{self.url} answered {status}: {reason}; {hint}".removesuffix("; "))
         return Outage(text) if status in (408, 500, 503) else Refused(text, status)
 
-    async def _exchange(self, request: Head) -> Answer:
+    async def _dial(self) -> tuple[Socket, float]:
+        """Also returns how long the TLS handshake may take."""
         first_hop = self._proxy or self.url
-        connection = await dial(first_hop.host, first_hop.port, failed_at=lambda peer: self._avoided_at.get(peer, 0))
+        addresses = await resolve(first_hop.host, first_hop.port)
+        began = time.monotonic()
+        connection = await dial_any(addresses, lambda peer: self._avoided_at.get(peer, 0), races=self._doubted is not None)
+        is_doubted = connection.peer == self._doubted and len(addresses) > 1
+        self._doubted = None
+        round_trip = time.monotonic() - began
+        return connection, DOUBTED_SECONDS + round(4 * round_trip, 1) if is_doubted else ANSWER_SECONDS
+
+    async def _exchange(self, request: Head) -> Answer:
+        connection, handshake_seconds = await self._dial()
         channel: Channel = connection
         is_upgraded = False
         try:
@@ -258,9 +280,9 @@ class Connector:
                 await self._pass_proxy(channel, self._proxy)
             if self._tls:
                 channel = TLS(connection, self._tls, self.url.host)
-                await channel.shake_hands()
+                await within(handshake_seconds, channel.shake_hands())
             await channel.write(bytes(request))
-            head = await Head.read(channel, STATUS_LINE)
+            head = await _final_head(channel)
             is_upgraded = head.status == 101
             document = {} if is_upgraded else await _document(channel, head)
             return Answer(head, document, connection, WebSocket(channel))
@@ -300,19 +322,36 @@ class Connector:
 
 async def _status_of(channel: Channel, request: Head) -> int:
     await channel.write(bytes(request))
-    return (await Head.read(channel, STATUS_LINE)).status
+    return (await _final_head(channel)).status
+
+
+async def _final_head(channel: Channel) -> Head:
+    while True:
+        head = await Head.read(channel, STATUS_LINE)
+        if head.status >= 200 or head.status == 101:
+            return head
 
 
 async def _document(channel: Channel, head: Head) -> dict[str, Any]:
-    data = b""
-    async for piece in body(channel, head):
-        data += piece
-        if len(data) > ANSWER_BYTES_MAX:
-            return {}
+    data = bytearray()
+
+    async def read() -> None:
+        async for piece in body(channel, head):
+            data.extend(piece)
+            if len(data) > ANSWER_BYTES_MAX:
+                data.clear()
+                return
+
+    if head.status < 400:
+        await read()
+    else:
+        # A refusal counts even if its body is cut or late.
+        with contextlib.suppress(OSError):
+            await within(REFUSAL_SECONDS, read())
     if head.is_chunked:
         # Piko's JSON has no CRLF, so every second line is a chunk.
-        data = b"".join(data.split(b"\r\n")[1::2])
-    return json_object(data)
+        return json_object(b"".join(data.split(b"\r\n")[1::2]))
+    return json_object(bytes(data))
 
 
 def _tls_context(root_cas: str | Path | None, roots_pem: str) -> ssl.SSLContext:
@@ -343,6 +382,8 @@ def _proxy(url: URL, given: str | None) -> URL | None:
         given = urllib.request.getproxies().get(url.scheme)
     if not given or given == "none":
         return None
+    if given.lower().startswith("socks"):
+        raise ValueError("a SOCKS proxy needs the Linux agent; set HTTPS_PROXY to an http:// URL")
     proxy = URL(given, "the proxy's URL", "http")
     if proxy.scheme != "http":
         raise ValueError(f"the proxy {proxy} is not supported; set HTTPS_PROXY to an http:// URL")
