@@ -46,6 +46,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case certificates = 10
     /// In `register`: a digest of the token's subject, or else of its ID. Orders of certificates are counted by it.
     case tokenOwner = 11
+    /// In `pong`, which then answers no ping: a `MissedPart`.
+    case missed = 12
     /// In `portLoan`, without a value.
     case udp = 54
     /// An `APICall`, in `apiCall`.
