@@ -26,6 +26,9 @@ enum ServerCheck {
         try checkKeys(config)
         var text = "# The configuration is valid. The server would run with these settings:\n"
         if let noteOnState { text += "# Note: \(noteOnState)\n" }
+        if let problem = StateFolderAccess.problem(of: config.server.stateFolder(environment: environment)) {
+            text += "# Warning: \(VisibleText.escaping(problem))\n"
+        }
         if !config.upstream.tenantsFolder.isEmpty {
             text += "# upstream.tenants_dir: has \(tenants.upstream.tenants.count - config.upstream.tenants.count) valid tenants\n"
             for name in ((try? FileContents.names(in: config.upstream.tenantsFolder)) ?? []).filter(TenantFile.isMisnamed) {

@@ -139,6 +139,9 @@ private final class Rehearsal: WorkerLinkOwner {
         } catch {
             throw StateError("the settings in force can't be used: \(error); correct them and reload first")
         }
+        for folder in [running.stateFolder, next.stateFolder] {
+            if let problem = StateFolderAccess.problem(of: folder) { throw StateError(problem) }
+        }
         let need = DescriptorNeed(
             ports: DescriptorNeed.ports(of: running), workers: state.workers.count, newWorkers: GenerationSetup(next).workers)
         if let problem = need.problem(limit: System.raiseDescriptorLimit()) { throw StateError(problem) }
