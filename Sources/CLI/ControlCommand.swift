@@ -71,7 +71,7 @@ enum ControlCommand {
                 continue
             }
             do throws(CommandFailure) {
-                return (try result(of: answer.bytes), answer.peer)
+                return (try result(of: answer.bytes, isUpgrade: command == "upgrade"), answer.peer)
             } catch {
                 throw CommandFailure("piko: \(path): \(error.message)")
             }
@@ -140,7 +140,7 @@ enum ControlCommand {
     }
 
     /// What an answer says.
-    static func result(of bytes: [UInt8]) throws(CommandFailure) -> JSONValue {
+    static func result(of bytes: [UInt8], isUpgrade: Bool = false) throws(CommandFailure) -> JSONValue {
         let answer: JSONValue
         do throws(JSONError) {
             answer = try JSONValue.parse(bytes.span, bytesMax: Questioner.answerBytesMax)
@@ -149,6 +149,10 @@ enum ControlCommand {
         }
         if let error = answer["error"]?.string { throw CommandFailure(error) }
         guard case .object = answer else { throw CommandFailure("the answer is not an object") }
+        // A server up to 0.9.0 hands every waiting command over to the next program, which answers them all like `upgrade`.
+        guard isUpgrade || answer["from_version"] == nil else {
+            throw CommandFailure("interrupted by an upgrade, so the command may or may not have taken effect; run it again")
+        }
         return answer
     }
 }

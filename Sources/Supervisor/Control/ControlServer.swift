@@ -4,7 +4,8 @@
 // Requests are answered in order, one at a time: a reload takes a while, and its answer is waited for. A connection that sends
 // a line of more than `lineBytesMax`, or that lets replies pile up, is closed.
 //
-// When another program takes the node over, those that wait for the outcome go along: they get their answer from it.
+// When another program takes the node over, those that asked for the upgrade go along: they get their answer from it. Every other
+// request that still waits fails.
 
 import PikoBase
 import PikoControl
@@ -51,7 +52,7 @@ final class ControlServer: ListenerDelegate {
         return add(stream).startWaiting()
     }
 
-    /// Takes the socket, and the connections that wait for an answer, out of the loop. The others are closed.
+    /// Takes the socket, and the connections that wait for the upgrade, out of the loop. The others are closed.
     func detach(_ done: @escaping (_ listener: Int32, _ askers: [Int32]) -> Void) {
         var askers: [Int32] = []
         var left = 1
@@ -67,8 +68,11 @@ final class ControlServer: ListenerDelegate {
                 continue
             }
             left += 1
+            let goesAlong = connection.awaitsUpgrade
             connection.detach { descriptor in
-                if let number = descriptor { askers.append(number) }
+                if let descriptor {
+                    if goesAlong { askers.append(descriptor) } else { Self.interrupt(OwnedDescriptor(descriptor)) }
+                }
                 finish()
             }
         }
@@ -78,6 +82,15 @@ final class ControlServer: ListenerDelegate {
             finish()
         }
         listener?.detach()
+    }
+
+    /// The loop may not run again, so this writes directly. A command that gets no answer fails too.
+    private static func interrupt(_ socket: consuming OwnedDescriptor) {
+        let reason = "interrupted by an upgrade, so the command may or may not have taken effect; run it again"
+        var line = ByteBuffer()
+        JSONValue(fields: ["error": .string(reason)]).write(into: &line)
+        line.append(0x0a)
+        _ = InheritedOutput.writeReady(descriptor: socket.raw, bytes: line.span)
     }
 
     override func listenerDetached(_ listener: Listener, descriptor: consuming OwnedDescriptor) {
@@ -132,6 +145,8 @@ private final class ControlConnection: ChannelDelegate {
     private var detached: ((Int32?) -> Void)?
     /// Whether a request is being answered.
     private(set) var isWaiting = false
+    /// Whether that request is `upgrade`.
+    private(set) var awaitsUpgrade = false
 
     /// How much of the input is known to have no line end.
     private var searched = 0
@@ -150,9 +165,10 @@ private final class ControlConnection: ChannelDelegate {
         stream.resumeReading()
     }
 
-    /// Begins as if a request had just been read.
+    /// Begins as if `upgrade` had just been read.
     func startWaiting() -> (JSONValue) -> Void {
         isWaiting = true
+        awaitsUpgrade = true
         start()
         return { [weak self] in self?.reply($0) }
     }
@@ -195,7 +211,9 @@ private final class ControlConnection: ChannelDelegate {
             let request = parse(length)
             input.consume(length + 1)
             switch request {
-            case .success(let value): answer(value) { [weak self] in self?.reply($0) }
+            case .success(let value):
+                awaitsUpgrade = value["command"]?.string == "upgrade"
+                answer(value) { [weak self] in self?.reply($0) }
             case .failure(let error):
                 reply(.object([JSONMember("error", .string("not JSON: \(error.reason) at byte \(error.offset)"))]))
             }
