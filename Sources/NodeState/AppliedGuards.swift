@@ -21,7 +21,13 @@ extension SettingValues {
     /// The shared settings that a node uses. Empty if it has none.
     package init(appliedIn folder: String) throws(ConfigError) {
         let path = "\(folder)/\(StoredSettings.sharedName)"
-        if !folder.isEmpty, let bytes = try? FileContents.readFile(path, bytesMax: ConfigFile.bytesMax) {
+        var bytes: [UInt8]?
+        do throws(SystemError) {
+            if !folder.isEmpty { bytes = try FileContents.readFile(path, bytesMax: ConfigFile.bytesMax) }
+        } catch {
+            if error.isTransient { throw ConfigError("server.state_dir: \(error); try again") }
+        }
+        if let bytes {
             try self.init(ConfigFile(name: path, bytes: bytes))
         } else {
             self.init()

@@ -23,6 +23,9 @@ public struct SystemError: Error, Equatable, Sendable, CustomStringConvertible {
     /// Whether nothing is at the path. After any other error, a file may be there.
     package var isMissingFile: Bool { code == ENOENT || code == ENOTDIR }
 
+    /// Whether the same call may work in a moment. Such an error never means that something is absent or forbidden.
+    package var isTransient: Bool { [EAGAIN, ENOMEM, EMFILE, ENFILE, EIO].contains(code) }
+
     /// Whether there is nobody at the other end any more, or the socket is closed here.
     public var isPeerGone: Bool { code == EPIPE || code == ECONNRESET || code == ENOTCONN || code == EBADF }
 

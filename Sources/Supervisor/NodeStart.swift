@@ -105,7 +105,7 @@ enum NodeStart {
         ProcessorTurns.hurry()
         let loop = try makeLoop(inherited.setup.config)
         StandardErrorSink.shared.attach(to: loop)
-        let confinement = try WorkerConfinement(inherited.setup.config, log: log)
+        let confinement = try WorkerConfinement(inherited.setup.config, log: log, isRollback: takeOver.mode == .back)
         if takeOver.mode == .upgrade { logStart(loop, log) }
         guard let ownPath = ProgramEnvironment.executablePath else { throw StartError("/proc is not mounted") }
         // What is used are copies, until nothing can fail any more.

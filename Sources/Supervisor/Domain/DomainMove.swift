@@ -12,9 +12,9 @@ enum DomainMove {
         guard !former.isEmpty, former != folder else { return }
         let used = DomainFiles.used(by: config).map { (name: $0.path.dropFirst(folder.count), kind: $0.kind) }
         let (old, new) = (DomainFiles(folder: former), DomainFiles(folder: folder))
-        let invites = ((try? FileContents.names(in: old.invites)) ?? []).map { "\(old.invites)/\($0)".dropFirst(former.count) }
         let certificate = LocalCertificate(of: config).map { [$0.keyFile, $0.file].map { $0.dropFirst(folder.count) } } ?? []
         do throws(SystemError) {
+            let invites = try names(in: old.invites).map { "\(old.invites)/\($0)".dropFirst(former.count) }
             var files: [(path: String, bytes: [UInt8])] = []
             // The keys go last, so that a folder which has them has the rest too.
             for name in invites + certificate + used.map(\.name).reversed() where FileAccess.isMissing(folder + name) {
@@ -32,12 +32,32 @@ enum DomainMove {
         for (name, kind) in used where kind == .revocations { try checkRevocations(of: former + name, areIn: folder + name) }
     }
 
+    private static func names(in folder: String) throws(SystemError) -> [String] {
+        do throws(SystemError) {
+            return try FileContents.names(in: folder)
+        } catch {
+            guard error.isTransient else { return [] }
+            throw error
+        }
+    }
+
     /// The new folder may hold an earlier copy.
     private static func checkRevocations(of old: String, areIn new: String) throws(ConfigError) {
-        func entries(_ path: String) -> Set<[String]> {
-            Set(((try? RevocationFile.read(path, FileContents.readFile)) ?? []).map { ["\($0.part)", $0.value, $0.tenant] })
+        var failure: SystemError?
+        func read(_ path: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
+            do throws(SystemError) {
+                return try FileContents.readFile(path, bytesMax: bytesMax)
+            } catch {
+                if error.isTransient { failure = error }
+                throw error
+            }
         }
-        if entries(old).isSubset(of: entries(new)) { return }
+        func entries(_ path: String) -> Set<[String]> {
+            Set(((try? RevocationFile.read(path, read)) ?? []).map { ["\($0.part)", $0.value, $0.tenant] })
+        }
+        let isComplete = entries(old).isSubset(of: entries(new))
+        if let failure { throw ConfigError("server.state_dir: cannot compare the revoked tokens: \(failure); try again") }
+        if isComplete { return }
         throw ConfigError("server.state_dir: \(new) lacks entries of \(old), so revoked tokens would work again; add them")
     }
 }

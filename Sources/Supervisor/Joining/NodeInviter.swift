@@ -79,13 +79,19 @@ final class NodeInviter: NodeFeature, OperationSource {
         return keysDifferSince.map { [Problem(.configuration, .critical, since: $0, text)] } ?? []
     }
 
-    private var tokenKeys: [String: [UInt8]] {
+    /// Leaves out only the files that are missing.
+    private func readTokenKeys() throws(ConfigError) -> [String: [UInt8]] {
         var files: [String: [UInt8]] = [:]
-        for name in JoinToken.tokenKeyNames { files[name] = try? FileContents.readFile("\(config.stateFolder)/\(name)", bytesMax: 65_536) }
+        for name in JoinToken.tokenKeyNames {
+            do throws(SystemError) {
+                files[name] = try FileContents.readFile("\(config.stateFolder)/\(name)", bytesMax: 65_536)
+            } catch {
+                guard error.isMissingFile else { throw ConfigError("cannot read the server's keys: \(error); fix that and try again") }
+            }
+        }
         return files
     }
 
-    private var keyDigest: [UInt8] { TokenKeyCheck.digest(of: tokenKeys) }
     private lazy var keyCheck = TokenKeyCheck(parts.state)
 
     // MARK: Inviting
@@ -159,8 +165,9 @@ final class NodeInviter: NodeFeature, OperationSource {
     private func publish(_ settings: SettingsBundle?, life: Duration, _ turn: Turn) {
         parts.records.ensureKey { [unowned self] result in
             if case .failure(let error) = result { return turn.fail(error.description) }
-            var changes: [RecordChange] = [.set(Self.digestKey, keyDigest)]
+            var changes: [RecordChange]
             do throws(ConfigError) {
+                changes = [.set(Self.digestKey, TokenKeyCheck.digest(of: try readTokenKeys()))]
                 if let settings { changes += try ledger.sharing + shared.changes(to: settings) }
             } catch {
                 return turn.fail(error.message)
@@ -216,7 +223,7 @@ final class NodeInviter: NodeFeature, OperationSource {
             throw ConfigError("a running node has the address \(request.text("address")); choose another with --address")
         }
         if request["step"] != nil { return try steps.answer(request, from: host, in: cluster, reply: reply) }
-        var files = tokenKeys
+        var files = try readTokenKeys()
         (files[StoredSettings.clusterKeyName], files[RecordsKey.fileName]) = (Array(clusterKey.utf8), Array(recordsKey.text.utf8))
         let settings = try shared.current()
         invitations.use(secret)
@@ -236,7 +243,8 @@ final class NodeInviter: NodeFeature, OperationSource {
         guard stored.hasClusterKey || config.isAlone else {
             throw ConfigError("this server's keys come from its own configuration; replace them there (docs/cluster-by-hand.md)")
         }
-        var files = tokenKeys.mapValues { _ in DomainState.newKey() }
+        var files = try readTokenKeys().mapValues { _ in DomainState.newKey() }
+        let keyDigest = TokenKeyCheck.digest(of: files)
         if stored.hasClusterKey {
             stored.node = stored.node.removing(["cluster.join"])
             (files[StoredSettings.nodeName], files[StoredSettings.clusterKeyName]) = (stored.node.yaml, DomainState.newKey())

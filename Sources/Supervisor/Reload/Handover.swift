@@ -3,6 +3,7 @@
 // First the ports stop accepting, and accepted connections go to the workers. Then the control socket and the workers' sockets leave the
 // loop. Nothing is lost: unread data waits in the kernel until the next program's first turn.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoControl
@@ -274,7 +275,9 @@ final class Handover {
         guard nextKnows.clusters else { return cluster.leave { done(nil) } }
         cluster.detach { taken, snapshot in
             guard var taken else { return done(nil) }
-            guard let file = try? MemoryFile.make(name: "piko-cluster", holding: snapshot.span) else {
+            let bytes = [UInt8](copying: snapshot.span)
+            let made = Self.makePatiently { () throws(SystemError) in try MemoryFile.make(name: "piko-cluster", holding: bytes.span) }
+            guard let file = made else {
                 for descriptor in [taken.datagrams, taken.listener] { _ = OwnedDescriptor(descriptor) }
                 return done(nil)
             }
@@ -284,6 +287,19 @@ final class Handover {
     }
 
     private static let freezeMax = Duration.seconds(10)
+
+    /// A handover can't be called off once it has begun, so it waits up to ten seconds for a shortage to end.
+    private static func makePatiently(_ make: () throws(SystemError) -> OwnedDescriptor) -> OwnedDescriptor? {
+        for _ in 0..<100 {
+            do throws(SystemError) {
+                return try make()
+            } catch {
+                guard error.isTransient else { return nil }
+                usleep(100_000)
+            }
+        }
+        return nil
+    }
 
     /// The environment variables that pass this program's start settings to the next one.
     static func inherited(_ services: ServiceSettings, startedAs: String?) -> [String] {
@@ -301,7 +317,7 @@ final class Handover {
         // New connections wait meanwhile, so a stalled log gets little time.
         StandardErrorSink.shared.finish(within: .milliseconds(50))
         for (program, mode) in attempts {
-            guard let file = try? state.memoryFile() else { break }
+            guard let file = makePatiently({ () throws(SystemError) in try state.memoryFile() }) else { break }
             // Keep only descriptors that the state names. The next program would leak any others.
             for descriptor in state.descriptors + [file.raw] { ProcessReplacement.keepOpen(descriptor) }
             let failure = ProcessReplacement.execute(

@@ -27,12 +27,22 @@ struct WorkerConfinement: Equatable {
 
 extension WorkerConfinement {
     /// What the configuration asks for.
-    init(_ config: ServerConfig, log: Logger) throws(StartError) {
+    init(_ config: ServerConfig, log: Logger, isRollback: Bool = false) throws(StartError) {
         isFiltered = config.server.isFiltered
-        user = config.server.user.isEmpty ? Self.defaultUser(log) : try Self.configuredUser(config.server.user)
+        let name = config.server.user
+        user = try name.isEmpty ? Self.defaultUser(log, isRollback: isRollback) : Self.configuredUser(name, isRollback: isRollback)
     }
 
-    private static func configuredUser(_ text: String) throws(StartError) -> UserIdentity? {
+    /// A rollback that fails ends the node, and a lack of processes may be its very reason. So it goes on without the trial.
+    private static func checkBecoming(_ user: UserIdentity, isRollback: Bool) throws(SystemError) {
+        do throws(SystemError) {
+            try user.checkBecoming()
+        } catch {
+            guard isRollback, error.isTransient else { throw error }
+        }
+    }
+
+    private static func configuredUser(_ text: String, isRollback: Bool) throws(StartError) -> UserIdentity? {
         func failure(_ reason: String) -> StartError { StartError("config: server.user: \(text): \(reason)") }
         let wanted: UserIdentity
         do throws(UserIdentity.LookupError) {
@@ -43,21 +53,31 @@ extension WorkerConfinement {
         if wanted == .current { return nil }
         guard UserIdentity.current.user == 0 else { throw failure("the server must run as root to start workers as another user") }
         do throws(SystemError) {
-            try wanted.checkBecoming()
+            try checkBecoming(wanted, isRollback: isRollback)
         } catch {
             throw failure("cannot become this user: \(SystemError.text(of: error.code))")
         }
         return wanted
     }
 
-    private static func defaultUser(_ log: Logger) -> UserIdentity? {
+    private static func defaultUser(_ log: Logger, isRollback: Bool) throws(StartError) -> UserIdentity? {
+        func failure(_ error: SystemError) -> StartError {
+            StartError("cannot choose the workers' user: \(error); check the limits on processes, descriptors and memory")
+        }
         guard UserIdentity.current.user == 0 else { return nil }
         for name in defaultUsers {
-            guard let wanted = try? UserIdentity(lookUp: name) else { continue }
+            let wanted: UserIdentity
+            do throws(UserIdentity.LookupError) {
+                wanted = try UserIdentity(lookUp: name)
+            } catch {
+                if case .system(let cause) = error, cause.isTransient { throw failure(cause) }
+                continue
+            }
             do throws(SystemError) {
-                try wanted.checkBecoming()
+                try checkBecoming(wanted, isRollback: isRollback)
                 return wanted
             } catch {
+                if error.isTransient { throw failure(error) }
                 log.warn(.server, "workers stay root, without capabilities: they cannot become another user here") {
                     $0.field("user", name)
                     $0.field("err", SystemError.text(of: error.code))
