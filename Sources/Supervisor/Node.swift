@@ -125,7 +125,8 @@ final class Node {
         parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
         readiness: readiness,
         problems: ProblemWatch(
-            parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: oldNodes, features: features),
+            parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: oldNodes, features: features,
+            cluster: currentCluster),
         features: features, cluster: currentCluster, explainOutage: events.explain)
     private lazy var disconnects = DisconnectService(
         parts, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
@@ -468,6 +469,11 @@ extension Node: WorkerPoolOwner {
         lifecycle.handle(.workerEnded(worker))
     }
 
+    func resend(_ part: MissedPart, to process: WorkerProcess) {
+        if part == .credentials, let setup = lifecycle.setups[process.generation] { tls.give(setup, to: process) }
+        for feature in features { feature.resend(part, to: process) }
+    }
+
     func linkGreeted(_ link: WorkerLink) {
         configurator.configure(link)
         guard let process = processes[link.worker] else { return }
@@ -490,8 +496,7 @@ extension Node: WorkerPoolOwner {
     }
 
     private func becameReady(_ process: WorkerProcess) {
-        guard machine.isStarting(process.worker) else { return }
-        pool.becameReady(process)
+        guard machine.isStarting(process.worker), pool.becameReady(process) else { return }
         readiness.workerBecameReady(process.link)
         lifecycle.handle(.workerReady(process.worker))
         ProcessorTurns.hurry(process.child.pid)
@@ -528,7 +533,8 @@ extension Node: WorkerPoolOwner {
         case .drained where link.receivedFields.isShuttingDown: departures.settled(process.worker)
         case .drained:
             if lifecycle.isFrozen { process.hasDrained = true } else { lifecycle.handle(.workerDrained(process.worker)) }
-        case .pong, .offers, .portLoan, .login, .apiCall: break
+        case .pong: pool.note(MissedPart(link.receivedFields), missedBy: process)
+        case .offers, .portLoan, .login, .apiCall: break
         case .applied(let generation):
             if case .adapting(let task) = lifecycle.change, generation == process.generation { task.settled(process.worker) }
         case .keyMissing(let port): keys.keyIsMissing(at: port)

@@ -141,7 +141,7 @@ enum NodeStart {
             }
         }
         node = made
-        try orFail("accept") { () throws(SystemError) in try made.resume(state, controlServer) }
+        try orFail("ports") { () throws(SystemError) in try made.resume(state, controlServer, mode: takeOver.mode) }
         let reaper = try reapOrphans(loop, log)
         for descriptor in inherited.descriptors { _ = OwnedDescriptor(descriptor) }
         made.settle(state, takeOver, before: before, workersBefore: workersBefore)

@@ -77,7 +77,7 @@ final class ControlClient: MessageDelegate {
             return
         }
         if let update = FeatureUpdate(message, fields) {
-            worker?.receive(update, &descriptors)
+            if let missed = worker?.receive(update, &descriptors) { supervisor.report(missed: missed) }
             return
         }
         if case .credentials(let length) = message { return takeCredentials(descriptors.take(.file), length) }
@@ -118,8 +118,9 @@ final class ControlClient: MessageDelegate {
                 }
             }
         case .sibling(let id, let generation, let version):
-            guard let descriptor = descriptors.take(.messageSocket) else { return }
-            worker.siblings.add(id, generation: generation, protocolVersion: version, features: fields.features, descriptor)
+            guard let descriptor = descriptors.take(.messageSocket) else { return supervisor.report(missed: .sibling(id)) }
+            guard worker.siblings.add(id, generation: generation, protocolVersion: version, features: fields.features, descriptor)
+            else { return supervisor.report(missed: .sibling(id)) }
             worker.data.siblingJoined(id)
             worker.retirement.giveAway()
         case .siblingGone(let id):
@@ -260,6 +261,7 @@ final class ControlClient: MessageDelegate {
             wipeCredentials()
             guard let worker else { return end("credentials: \(error)") }
             worker.telemetry.log.error(.server, "new certificates can't be used; keeping the previous ones") { $0.field("err", "\(error)") }
+            supervisor.report(missed: .credentials)
         }
     }
 

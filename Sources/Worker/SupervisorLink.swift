@@ -41,6 +41,9 @@ final class SupervisorLink {
         for packet in request.packets where packet.isUnderstood(by: features) { send(packet.message, fields: packet.fields) }
     }
 
+    /// Asks the supervisor to send the part again.
+    func report(missed part: MissedPart) { send(.pong(0), fields: part.fields) }
+
     /// The number of a tunnel, or of an endpoint's pool of data connections: they share one series.
     func newNumber() -> UInt64 {
         defer { nextNumber += 1 }

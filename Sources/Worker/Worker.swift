@@ -195,8 +195,8 @@ final class Worker {
         udp.configurationChanged()
     }
 
-    /// Passes the supervisor's message to its feature.
-    func receive(_ update: FeatureUpdate, _ descriptors: inout DescriptorList) {
+    /// Passes the supervisor's message to its feature. Returns what the worker has missed by it.
+    func receive(_ update: FeatureUpdate, _ descriptors: inout DescriptorList) -> MissedPart? {
         switch update {
         case .leases(let changes):
             for change in changes { leases.apply(change, &hosts.places.map.claimed) }
@@ -212,9 +212,11 @@ final class Worker {
             if authentications.visitors.told(guards: lines) { accessChanged() }
         case .adminKeys(let filter): ports.admin.gate.keys = filter
         case .login(let answer): authentications.visitors.questions.answered(answer)
-        case .certificates(let bytes): tls.automatic.take(descriptors.take(.file), bytes)
+        case .certificates(let bytes):
+            guard tls.automatic.take(descriptors.take(.file), bytes) else { return .automaticCertificates }
         case .fleetOrder, .pingDevice, .proofSpent: fleet.receive(update)
         }
+        return nil
     }
 
     /// A key for tokens, or a piece of one.

@@ -36,6 +36,10 @@ final class WorkerTLS {
     private var tickets: [SecretBytes] = []
     private var clientAuthorities: [ListenerKind: [UInt8]] = [:]
     private var demands = ClientAuthorities()
+    /// The ports for which the last bundle had CAs of clients.
+    private var guarded: Set<Owner> = []
+    /// Ports that demand client certificates since a reload whose bundle was lost. They refuse everybody until the next bundle.
+    private var closed: Set<Owner> = []
     /// The names of each port's own certificates, with their latest end in Unix seconds. They come before automatic ones.
     private var fileNames: [ListenerKind: [String: Int64]] = [:]
 
@@ -68,7 +72,14 @@ final class WorkerTLS {
         settings = PortSettings.table(config).map(\.tls)
         let files = [config.proxy.nodeTLS.rootAuthorities, config.proxy.nodeTLS.certificate, config.proxy.tls.clientAuthorities]
         requiresCertificates = files.contains { !$0.isEmpty }
+        closed = Self.portsWithClientAuthorities(config).subtracting(guarded)
         return demands.configure(config)
+    }
+
+    private static func portsWithClientAuthorities(_ config: ServerConfig) -> Set<Owner> {
+        let own = PortSettings.table(config).filter { !$0.tls.clientAuthorities.isEmpty }
+        let others = config.proxy.ports.withTLS.filter { !$0.tls.clientAuthorities.isEmpty }
+        return Set(own.map { Owner(kind: $0.kind, number: 0) } + others.map { Owner(kind: .tcp, number: $0.number) })
     }
 
     /// Whether requests to other nodes share links. Without TLS they don't, so that their bytes are spliced.
@@ -89,6 +100,7 @@ final class WorkerTLS {
     /// How a connection that comes from outside begins.
     func beginning(_ port: ListenerKind) -> Beginning {
         guard settings[port.place].isEnabled else { return .plain }
+        guard !closed.contains(Owner(kind: port, number: 0)) else { return .refused }
         return contexts[port].map { .secure($0) } ?? .refused
     }
 
@@ -124,7 +136,11 @@ final class WorkerTLS {
     }
 
     /// The same for an entry of `proxy.ports` that terminates TLS.
-    func beginning(_ port: TCPPortConfig) -> Beginning { tcpContexts[port.address.numbers.lowerBound].map { .secure($0) } ?? .refused }
+    func beginning(_ port: TCPPortConfig) -> Beginning {
+        let number = port.address.numbers.lowerBound
+        guard !closed.contains(Owner(kind: .tcp, number: number)) else { return .refused }
+        return tcpContexts[number].map { .secure($0) } ?? .refused
+    }
 
     /// A connection to that port of another node, which speaks TLS if this node's own port does.
     func channelToNode(_ descriptor: consuming OwnedDescriptor, _ port: ListenerKind) throws -> Channel {
@@ -172,6 +188,8 @@ final class WorkerTLS {
             if port.kind == .tcp { freshTCP[port.number] = context } else { fresh[port.kind] = context }
         }
         (contexts, tcpContexts) = (fresh, freshTCP)
+        guarded = Set(ports.filter { $0.value.clientAuthorities != nil }.keys)
+        closed = []
         (self.tickets, clientAuthorities, fileNames) = (tickets, [:], [:])
         for (port, material) in ports where port.kind != .tcp {
             clientAuthorities[port.kind] = material.clientAuthorities

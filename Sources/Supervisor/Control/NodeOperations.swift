@@ -26,7 +26,7 @@ struct NodeOperations: OperationSource {
 
     private func reload(_ call: Call<ReloadRequest, JSONValue>) {
         reloader.reload(call.input.wantsNewWorkers == true ? .wanted : .ifNeeded) { outcome in
-            call.reply(outcome: outcome.json, audit: AuditEntry(fields: outcome.changed))
+            call.reply(outcome.json, audit: outcome.failure == nil ? AuditEntry(fields: outcome.changed) : nil)
         }
     }
 

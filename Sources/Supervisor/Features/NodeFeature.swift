@@ -22,6 +22,8 @@ protocol NodeFeature: AnyObject {
 
     /// A new worker has its configuration, but no connections yet.
     func workerJoined(_ process: WorkerProcess)
+    /// A serving worker did not get that part. The feature that sends it does so again.
+    func resend(_ part: MissedPart, to process: WorkerProcess)
     func workerEnded(_ worker: UInt32)
     func receive(_ request: FeatureRequest, from process: WorkerProcess)
     func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess)
@@ -73,6 +75,7 @@ extension NodeFeature {
     func recordsChanged(_ keys: [RecordKey]) {}
     func recordsStateChanged() {}
     func workerJoined(_ process: WorkerProcess) {}
+    func resend(_ part: MissedPart, to process: WorkerProcess) {}
     func workerEnded(_ worker: UInt32) {}
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {}
     func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {}

@@ -29,6 +29,8 @@ final class ListenerTable {
     private var acceptsTraffic = true
     private var acceptsAdmin = true
     private var acceptor: Acceptor?
+    /// Runs while the loop could not take a socket.
+    private var retryTimer: CallbackTimer?
     /// While true, clients and agents wait in the kernel's queue, because the node may lack some of the cluster's rules.
     private(set) var holdsTraffic = false
     /// Called when `udpSockets` may have changed.
@@ -130,11 +132,11 @@ final class ListenerTable {
         }
         sockets = sockets.filter { $0.kind != kind } + prepared
         udpChanged()
+        if !leaving.isEmpty {
+            leavingTimer = CallbackTimer(loop) { [weak self] in self?.closeLeaving() }
+            leavingTimer?.schedule(after: Self.handshakeTime)
+        }
         try acceptFromNew()
-        guard !leaving.isEmpty else { return }
-        let timer = CallbackTimer(loop) { [weak self] in self?.closeLeaving() }
-        timer.schedule(after: Self.handshakeTime)
-        leavingTimer = timer
     }
 
     /// Closes the sockets that leave: those of one port, or all.
@@ -232,13 +234,24 @@ final class ListenerTable {
         try acceptFromNew()
     }
 
+    /// A socket that the loop can't take stays open, and is tried again every second. Its clients wait in the kernel's queue.
     private func acceptFromNew() throws(SystemError) {
         guard let acceptor else { return }
+        var failure: SystemError?
         for socket in sockets where socket.kind != .udp && !(holdsTraffic && socket.kind.carriesTraffic) {
-            try socket.accept(
-                loop, warning: warning, dispatcher: acceptor.dispatcher, counters: acceptor.counters, log: acceptor.log)
+            do throws(SystemError) {
+                try socket.accept(
+                    loop, warning: warning, dispatcher: acceptor.dispatcher, counters: acceptor.counters, log: acceptor.log)
+            } catch {
+                failure = error
+            }
         }
         pauseOrResume()
+        guard let failure else { return }
+        acceptor.counters.add(.acceptPauses)
+        retryTimer = retryTimer ?? CallbackTimer(loop) { [weak self] in try? self?.acceptFromNew() }
+        retryTimer?.schedule(after: .seconds(1))
+        throw failure
     }
 
     /// Lets connections wait in the kernel's queue, or takes them again: those of clients and agents, and those to the
@@ -301,9 +314,11 @@ final class ListeningSocket {
     fileprivate func accept(
         _ loop: Loop, warning: AcceptWarning, dispatcher: ConnectionDispatcher, counters: Counters, log: Logger
     ) throws(SystemError) {
-        guard let descriptor = bound.take() else { return }
+        guard let number = bound?.raw else { return }
         let port = AcceptingPort(loop, kind, warning: warning, dispatcher: dispatcher, counters: counters, log: log)
-        listener = try Listener(loop, adopting: descriptor, delegate: port)
+        // The loop closes a descriptor that it can't take, so it gets a copy.
+        listener = try Listener(loop, adopting: try FileContents.duplicate(number), delegate: port)
+        bound = nil
         self.port = port
     }
 

@@ -33,23 +33,35 @@ struct NodeCredentials {
         if config.acme.isEnabled, config.certificateFolder == nil {
             throw ConfigError("acme.accept_terms: certificates need a folder that survives restarts; set server.state_dir or acme.storage")
         }
-        let secure = config.securePorts
-        if secure.isEmpty, config.proxy.ports.withTLS.isEmpty { return nil }
+        guard config.speaksTLS else { return nil }
         do throws(TLSFileError) {
-            for (port, files) in secure { ports[port] = try files.read(read) }
+            for (port, files) in config.securePorts { ports[port] = try files.read(read) }
             for port in config.proxy.ports.withTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(read) }
-            nodes = try Self.readNodes(config.proxy.nodeTLS, alsoTrusting: ownAuthorities(config, snapshot ?? FileSnapshot()), read)
+            let own = try ownAuthorities(config, snapshot ?? FileSnapshot())
+            nodes = try Self.readNodes(config.proxy.nodeTLS, alsoTrusting: own, read)
         } catch {
             throw ConfigError(error.description)
         }
     }
 
     /// The nodes of a domain share their certificates or their CA, which the system may not know.
-    private func ownAuthorities(_ config: ServerConfig, _ snapshot: FileSnapshot) -> [UInt8] {
+    private func ownAuthorities(_ config: ServerConfig, _ snapshot: FileSnapshot) throws(TLSFileError) -> [UInt8] {
         guard !config.server.domain.isEmpty else { return [] }
-        let roots = config.acme.isEnabled ? try? snapshot.read(config.acme.rootAuthorities, bytesMax: 1 << 20) : nil
+        let roots = config.acme.isEnabled ? try Self.readIfPresent(config.acme.rootAuthorities, snapshot.read) : nil
         let files = (ports[.proxy]?.certificates.map(\.certificate) ?? []) + [roots ?? []]
         return files.filter { (try? TLSContext(clientTrusting: .authorities($0))) != nil }.flatMap { $0 + [0x0a] }
+    }
+
+    /// Nil if the file is missing or forbidden. A transient error is thrown, or the node would go on without these CAs.
+    private static func readIfPresent(
+        _ path: String, _ read: (_ path: String, _ bytesMax: Int) throws(SystemError) -> [UInt8]
+    ) throws(TLSFileError) -> [UInt8]? {
+        do throws(SystemError) {
+            return try read(path, fileBytesMax)
+        } catch {
+            guard error.isTransient else { return nil }
+            throw TLSFileError(description: "cannot read the CAs that verify other nodes: \(error); try again")
+        }
     }
 
     private static func readNodes(
@@ -64,7 +76,7 @@ struct NodeCredentials {
         guard trustsSystem else { return material }
         // A worker can't read the system's.
         for path in SystemAuthorities.paths {
-            guard let bytes = try? read(path, fileBytesMax), !bytes.isEmpty else { continue }
+            guard let bytes = try readIfPresent(path, read), !bytes.isEmpty else { continue }
             material.trust = .authorities(own + bytes)
             return material
         }
@@ -153,6 +165,8 @@ extension ServerConfig {
         PortSettings.table(self).filter(\.tls.isEnabled).map { ($0.kind, TLSServerFiles("\($0.kind.name).tls", $0.tls)) }
     }
 
+    fileprivate var speaksTLS: Bool { !securePorts.isEmpty || !proxy.ports.withTLS.isEmpty }
+
     /// Every file of TLS.
     fileprivate var filesOfTLS: [String] {
         let files = securePorts.map(\.1) + proxy.ports.withTLS.map { TLSServerFiles($0.setting, $0.tls) }
@@ -200,21 +214,22 @@ final class NodeTLS {
     }
 
     /// Gives a worker what its generation has.
-    func give(_ setup: GenerationSetup, to link: WorkerLink) {
+    func give(_ setup: GenerationSetup, to process: WorkerProcess) {
         guard let credentials = setup.credentials else { return }
         do throws(SystemError) {
             var length: UInt64 = 0
             let file = try credentials.file(tickets: ticketKeys, bytes: &length)
-            link.send(.credentials(bytes: length), taking: [file.take()])
+            process.link.send(.credentials(bytes: length), taking: [file.take()])
         } catch {
             log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }
+            process.noteMissed(.credentials)
         }
     }
 
     private func giveAll() {
         guard !lifecycle.change.isUpgrade, !lifecycle.isFrozen else { return }
         for process in processes.workers where process.generation == lifecycle.machine.currentGeneration && process.link.hasGreeted {
-            give(lifecycle.setup, to: process.link)
+            give(lifecycle.setup, to: process)
         }
     }
 
@@ -233,12 +248,16 @@ final class NodeTLS {
     /// Reads the files again when one of them is another than before.
     private func look() {
         watch?.schedule(after: Self.lookEvery)
-        guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup.credentials != nil else { return }
+        guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup.config.speaksTLS else { return }
         let setup = lifecycle.setup
         let authorities = SystemAuthorities.paths + [setup.config.acme.rootAuthorities]
-        files.look(at: setup.config.filesOfTLS, with: authorities) { [unowned self] snapshot in
+        // After a rollback that could not read them, there are no credentials. Other paths make the watch read everything again.
+        let paths = setup.config.filesOfTLS + (setup.credentials == nil ? SystemAuthorities.paths : [])
+        files.look(at: paths, with: authorities) { [unowned self] snapshot in
             // A reload may have read newer files meanwhile.
             guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup === setup else { return files.reset() }
+            // The watch itself does not retry the authorities.
+            if snapshot.files.values.contains(where: { $0.failure?.isTransient == true }) { files.reset() }
             use(snapshot)
         }
     }

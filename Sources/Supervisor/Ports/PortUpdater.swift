@@ -71,8 +71,9 @@ final class PortUpdater {
         return prepared
     }
 
-    /// Replaces the sockets of the ports that changed.
-    func switchOver(to ports: Prepared) {
+    /// Replaces the sockets of the ports that changed. Returns a line for each port that does not accept yet.
+    func switchOver(to ports: Prepared) -> [String] {
+        var failures: [String] = []
         for kind in ListenerKind.allCases {
             guard let sockets = ports[kind] else { continue }
             do throws(SystemError) {
@@ -82,9 +83,11 @@ final class PortUpdater {
                     $0.field("port", kind.name)
                     $0.field("err", error.description)
                 }
+                failures.append("the \(kind.name) port accepts no connections (\(error))")
             }
         }
         chooseCongestionControl()
+        return failures
     }
 
     /// Sets `upstream.congestion_control` on the listening sockets, because workers may not set it. New connections inherit it.

@@ -17,6 +17,7 @@ final class ProblemWatch {
     private let pool: WorkerPool
     private let oldNodes: OldNodes
     private let features: [any NodeFeature]
+    private let cluster: () -> Cluster?
     private var shortages = Episode(endingAfter: .seconds(60))
     private var droppedLines = Episode(endingAfter: .seconds(60))
     private var failedStarts = Episode(endingAfter: .seconds(60))
@@ -42,8 +43,9 @@ final class ProblemWatch {
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes,
-        features: [any NodeFeature]
+        features: [any NodeFeature], cluster: @escaping () -> Cluster?
     ) {
+        self.cluster = cluster
         self.features = features
         self.oldNodes = oldNodes
         self.parts = parts
@@ -58,7 +60,7 @@ final class ProblemWatch {
     func check() -> [Problem] {
         var problems = backdated(features.flatMap { $0.problems })
         problems += overloadProblems() + diskProblems() + counterProblems() + workerProblems() + oldWorkers() + lostNodes()
-        problems += oldNodes.problems + configurationProblems() + parts.state.problems + parts.disk.problems
+        problems += oldNodes.problems + configurationProblems() + parts.state.problems + parts.disk.problems + missingCluster()
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
             // A text may hold a time, so it does not identify its problem.
@@ -120,6 +122,12 @@ final class ProblemWatch {
         return Array((all.filter { $0.severity == .critical } + all.filter { $0.severity == .warning }).prefix(Self.mistakesMax))
     }
 
+    private func missingCluster() -> [Problem] {
+        guard cluster() == nil else { return [] }
+        let text = "this node is in no cluster, because it could not take over its gossip port; restart it"
+        return [Problem(.configuration, .critical, since: started, text)]
+    }
+
     private func diskProblems() -> [Problem] {
         let folder = lifecycle.setup.config.stateFolder
         var shortage: (isFull: Bool, text: String)?
@@ -157,6 +165,7 @@ final class ProblemWatch {
             ),
             (droppedLines, .logDropped, .warning, "log lines are dropped; the log's disk is full, or its reader is too slow"),
             (failedStarts, .workerFailed, .critical, "can't start a worker; check the limits on descriptors, processes and memory"),
+            (pool.repairs, .workerFailed, .warning, "a worker lacked certificates or a socket; check the limits on descriptors and memory"),
         ]
         return found.compactMap { episode, kind, severity, text in
             episode.since(at: now).map { Problem(kind, severity, since: unixSeconds($0), text) }

@@ -20,12 +20,18 @@ struct ReloadOutcome {
     var kept: [String] = []
     /// What workers from before an upgrade could not apply.
     var unheard: [String] = []
+    /// Steps that failed after the configuration came into force. The node repeats them.
+    var unfinished: [String] = []
     /// Changes that may not do what was meant.
     var warnings: [ConfigWarning] = []
     var generation: UInt32 = 0
 
     var json: JSONValue {
         if let failure { return .object([JSONMember("error", .string(failure))]) }
+        if !unfinished.isEmpty {
+            let text = "the new configuration is in force, but \(unfinished.joined(separator: ", and ")); the server keeps trying"
+            return .object([JSONMember("error", .string("\(text), so check its limits on descriptors and memory, and reload again"))])
+        }
         return .object(
             [
                 JSONMember("generation", .integer(Int64(generation))),
@@ -173,7 +179,8 @@ final class Reloader {
             let plans = try plans.get()
             let adapts = workers == .ifNeeded && !new.needsNewWorkers(after: lifecycle.setup)
             if !adapts, workers != .ofNewProgram { try checkRoom(new.policy) }
-            let confinement = try WorkerConfinement(new.config, log: parts.log)
+            // A reload in place starts no process, so it also works at the limit on processes.
+            let confinement = adapts ? pool.processes.confinement : try WorkerConfinement(new.config, log: parts.log)
             let sockets = try ports.prepare(plans)
             if adapts { return adapt(to: new, sockets, outcome, done) }
             pending = PendingReload(
@@ -212,7 +219,7 @@ final class Reloader {
                 pool.configureLimits(new.config)
                 parts.log.change(level: new.config.log.level, subsystems: new.config.log.subsystems)
                 keySets.want(new.config)
-                ports.switchOver(to: sockets)
+                outcome.unfinished = ports.switchOver(to: sockets) + pool.missedParts
                 report(outcome, sockets)
                 cluster()?.reconfigure(new.config)
                 revocations.follow(new.config)
@@ -232,8 +239,9 @@ final class Reloader {
         parts.log.change(level: config.log.level, subsystems: config.log.subsystems)
         revocations.follow(config)
         keySets.want(config)
-        ports.switchOver(to: reload.sockets)
+        let deadPorts = ports.switchOver(to: reload.sockets)
         outcome.unheard = configurator.tellWorkers(reload.setup, changed: outcome.changed) { $0.generation < current }.unheard
+        outcome.unfinished = deadPorts + pool.missedParts
         report(outcome, reload.sockets)
         reload.done(outcome)
         cluster()?.reconfigure(config)
@@ -269,6 +277,7 @@ final class Reloader {
             $0.field("changed", outcome.changed)
             if !outcome.kept.isEmpty { $0.field("unchanged", outcome.kept) }
             if !outcome.unheard.isEmpty { $0.field("unheard", outcome.unheard) }
+            if !outcome.unfinished.isEmpty { $0.field("unfinished", outcome.unfinished) }
         }
         tenants.reloaded()
         lifecycle.setup.report(outcome.warnings, parts.log)
@@ -298,9 +307,14 @@ final class Reloader {
 
     /// A full disk or an editor can leave the file empty. Applying it would remove all access rules.
     private func refuseBlankFile() throws(ConfigError) {
-        guard let path = parts.invocation.configPath, let bytes = try? FileContents.read(path, bytesMax: ConfigFile.bytesMax),
-            ConfigFile(name: path, bytes: bytes).isBlank
-        else { return }
+        guard let path = parts.invocation.configPath else { return }
+        let bytes: [UInt8]
+        do throws(SystemError) {
+            bytes = try FileContents.read(path, bytesMax: ConfigFile.bytesMax)
+        } catch {
+            throw ConfigError("config: \(error)")
+        }
+        guard ConfigFile(name: path, bytes: bytes).isBlank else { return }
         throw ConfigError("config: \(path): has no settings; write {} to reset everything to its default")
     }
 

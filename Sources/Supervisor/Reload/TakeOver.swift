@@ -176,12 +176,12 @@ private final class Rehearsal: WorkerLinkOwner {
 
 extension Node {
     /// Takes up the workers, the ports and what waits, and serves.
-    func resume(_ state: TakenState, _ controlServer: ControlServer?) throws(SystemError) {
+    func resume(_ state: TakenState, _ controlServer: ControlServer?, mode: TakeOverMode) throws(SystemError) {
         self.controlServer = controlServer
         let lost = pool.adoptWorkers(of: state)
         keySets.take(state.keySets)
         keySets.want(setup.config)
-        takeUpCluster(state)
+        try takeUpCluster(state, mode: mode)
         try ports.accept(pool.dispatcher, counters: counters, log: log)
         pool.changed()
         runClocks()
@@ -193,7 +193,7 @@ extension Node {
     }
 
     /// Goes on as the same member of the cluster, or, after a program that knew of none, begins as one.
-    private func takeUpCluster(_ state: TakenState) {
+    private func takeUpCluster(_ state: TakenState, mode: TakeOverMode) throws(SystemError) {
         var config = state.setup.config
         // What that program did not know stands in the file alone.
         if state.cluster == nil, let file = try? parts.readConfig() {
@@ -214,6 +214,8 @@ extension Node {
             }
             cluster?.start()
         } catch {
+            // The previous program can still go on as a member. After a rollback, serving alone is better than ending.
+            if mode == .upgrade, state.cluster != nil, let error = error as? SystemError { throw error }
             log.error(.cluster, "this node is in no cluster until it is restarted") { $0.field("err", "\(error)") }
         }
     }

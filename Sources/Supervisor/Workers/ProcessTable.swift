@@ -39,6 +39,8 @@ final class WorkerProcess {
     var askedAt = Instant(nanoseconds: 0)
     /// Whether it has left a ping unanswered for a whole interval.
     var isStalled: Bool { pinged &- ponged >= 2 }
+    /// What the next heartbeat sends it again.
+    var missed: Set<MissedPart> = []
     /// Kills it, when it is stuck.
     var burial: CallbackTimer?
     /// Connections of this turn, by port.
@@ -54,6 +56,11 @@ final class WorkerProcess {
         self.child = child
         self.link = link
         self.counters = counters
+    }
+
+    /// A worker that is still starting ends, and is replaced. Any other keeps its connections, and gets the part again.
+    func noteMissed(_ part: MissedPart) {
+        if isLinked { missed.insert(part) } else { link.fail("did not get \(part)") }
     }
 
     /// Whether it can apply a new configuration while it runs.

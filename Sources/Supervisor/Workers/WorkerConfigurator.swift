@@ -55,7 +55,7 @@ final class WorkerConfigurator {
     /// Configures a worker that has just sent its greeting.
     func configure(_ link: WorkerLink) {
         guard let process = registry.processes[link.worker], let setup = lifecycle.setups[process.generation] else { return }
-        tls.give(setup, to: link)
+        tls.give(setup, to: process)
         link.send(
             .configure(message(setup, for: process)),
             lending: [memory.counters.descriptor, memory.quotas.descriptor, memory.agents.descriptor, memory.usage.descriptor])
@@ -113,7 +113,7 @@ final class WorkerConfigurator {
     /// Sends the changes. They take effect together, with the final `apply`.
     private func tell(_ process: WorkerProcess, _ new: GenerationSetup, _ difference: SettingsDifference) {
         let link = process.link
-        if difference.hasOtherCredentials { tls.give(new, to: link) }
+        if difference.hasOtherCredentials { tls.give(new, to: process) }
         if difference.hasOtherSettings {
             link.send(.settings(message(new, for: process)))
             noteSent("server", new.config.workerSettings, to: process)

@@ -213,7 +213,8 @@ final class WorkerLink: MessageDelegate {
         done?(nil)
     }
 
-    private func fail(_ reason: String) {
+    /// Closes the socket and tells the owner, who ends the worker.
+    func fail(_ reason: String) {
         if hasFailed { return }
         let done = detached
         detached = nil

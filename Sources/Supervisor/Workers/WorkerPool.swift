@@ -16,6 +16,8 @@ protocol WorkerPoolOwner: WorkerLinkOwner {
     var machine: SupervisorMachine { get }
     /// The process ended. It is in no table any more.
     func workerEnded(_ process: WorkerProcess, _ status: ExitStatus)
+    /// Sends a worker the certificates that it has missed.
+    func resend(_ part: MissedPart, to process: WorkerProcess)
 }
 
 /// The memory that the node shares with its workers.
@@ -45,6 +47,8 @@ final class WorkerPool {
     /// Workers that crashed or froze lately, and what happened to the last one.
     private(set) var losses = Episode(endingAfter: ProblemWatch.lossMemory)
     private(set) var lastLoss = ""
+    /// Parts that workers had to get again lately.
+    private(set) var repairs = Episode(endingAfter: .seconds(60))
 
     /// How often workers are asked whether they are there, and how many questions may be open.
     private static let pingEvery = Duration.seconds(2)
@@ -195,11 +199,11 @@ final class WorkerPool {
 
     // MARK: Serving
 
-    /// The worker said that it is READY.
-    func becameReady(_ process: WorkerProcess) {
+    /// The worker said that it is READY. False if it ends instead, because it can't be joined to the others.
+    func becameReady(_ process: WorkerProcess) -> Bool {
         let isCurrent = process.generation == owner.machine.currentGeneration
         // Workers that are coming are joined to the others when they take over: nothing moves to them before.
-        if isCurrent { join(process) }
+        if isCurrent, !join(process) { return false }
         process.isLinked = true
         registry.tellNodes(process.link)
         log.debug(.server, "worker ready") {
@@ -208,21 +212,25 @@ final class WorkerPool {
         }
         if isCurrent { process.isServing = true }
         changed()
+        return true
     }
 
-    /// Joins a worker to all that live.
-    private func join(_ process: WorkerProcess) {
-        let machine = owner.machine
-        for other in processes.workers where other.isJoined && other !== process && !machine.isLeaving(other.worker) {
-            connect(process, other)
-            // It sends on what still reaches it, and gets nothing.
-            if machine.isParting(other.worker) { process.link.send(.siblingRetires(worker: other.worker)) }
+    /// Joins a worker to all that live. False if the worker is still starting, and ends because that failed.
+    private func join(_ process: WorkerProcess) -> Bool {
+        for other in processes.workers where mayConnect(process, to: other) {
+            if !connect(process, other), !process.isLinked { return false }
         }
         process.isJoined = true
+        return true
     }
 
-    /// Makes a socket pair between two workers.
-    private func connect(_ one: WorkerProcess, _ other: WorkerProcess) {
+    private func mayConnect(_ process: WorkerProcess, to other: WorkerProcess) -> Bool {
+        other.isJoined && other !== process && !owner.machine.isLeaving(other.worker)
+    }
+
+    /// Makes a socket pair between two workers. If that fails, the first one has missed it.
+    @discardableResult
+    private func connect(_ one: WorkerProcess, _ other: WorkerProcess) -> Bool {
         do throws(SystemError) {
             var pair = try MessageSocket.pair()
             one.link.send(
@@ -232,13 +240,20 @@ final class WorkerPool {
                 .sibling(of: one, for: other), fields: ControlFields(announcing: one.link.features),
                 taking: [pair.takeSecond().take()])
         } catch {
-            log.warn(.server, "cannot connect two workers; their clients are not moved") { $0.field("err", error.description) }
+            log.warn(.server, "cannot connect two workers; trying again soon") { $0.field("err", error.description) }
+            one.noteMissed(.sibling(other.worker))
+            return false
         }
+        other.missed.remove(.sibling(one.worker))
+        // A parting worker may still forward traffic but must not receive any.
+        if owner.machine.isParting(other.worker) { one.link.send(.siblingRetires(worker: other.worker)) }
+        if owner.machine.isParting(one.worker) { other.link.send(.siblingRetires(worker: one.worker)) }
+        return true
     }
 
     /// The workers of the generation get all new connections from now on.
     func switchOver(_ generation: UInt32) {
-        for process in processes.workers where process.generation == generation && process.isLinked { join(process) }
+        for process in processes.workers where process.generation == generation && process.isLinked { _ = join(process) }
         for process in processes.workers {
             let serves = process.generation == generation && process.isLinked
             if process.isServing, !serves { dispatcher.workerEnded(process) }
@@ -272,6 +287,33 @@ final class WorkerPool {
             log.warn(.server, "all workers are full; new connections wait") {
                 $0.field("hint", "raise the file limit (LimitNOFILE, ulimit -n) or server.workers")
             }
+        }
+    }
+
+    // MARK: What workers have missed
+
+    /// A line for each part that a worker still lacks.
+    var missedParts: [String] {
+        processes.workers.flatMap { process in process.missed.map { "worker \(process.worker) lacks \($0)" } }.sorted()
+    }
+
+    /// Takes a worker's own report. The siblings that it names must exist, which bounds the list.
+    func note(_ part: MissedPart?, missedBy process: WorkerProcess) {
+        guard let part else { return }
+        if case .sibling(let other) = part, processes[other] == nil { return }
+        process.noteMissed(part)
+    }
+
+    /// What fails again is noted again.
+    private func repair(_ process: WorkerProcess) {
+        for part in exchange(&process.missed, with: []) where !owner.machine.isLeaving(process.worker) {
+            counters.add(.controlErrors)
+            repairs.note(at: loop.now)
+            guard case .sibling(let worker) = part else {
+                owner.resend(part, to: process)
+                continue
+            }
+            if let other = processes[worker], mayConnect(process, to: other) { connect(process, other) }
         }
     }
 
@@ -330,6 +372,7 @@ final class WorkerPool {
                 replaceStuck(process)
                 continue
             }
+            repair(process)
             if process.pinged == process.ponged { process.askedAt = loop.now }
             process.pinged &+= 1
             process.link.send(.ping(process.pinged))

@@ -125,16 +125,19 @@ final class SiblingTable {
         }
     }
 
+    /// False if the loop could not take the socket.
     func add(
         _ sibling: UInt32, generation: UInt32, protocolVersion: UInt32, features: ControlFeatures, _ descriptor: consuming OwnedDescriptor
-    ) {
+    ) -> Bool {
         remove(sibling)
         do {
             links[sibling] = try SiblingLink(self, sibling: sibling, generation: generation, protocolVersion: protocolVersion, descriptor)
             links[sibling]?.features = features
             routes.workerCount = links.count + 1
+            return true
         } catch {
             telemetry.log.error(.server, "no connection to sibling worker") { $0.field("error", error.description) }
+            return false
         }
     }
 

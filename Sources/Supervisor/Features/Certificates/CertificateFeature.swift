@@ -30,6 +30,10 @@ final class CertificateFeature: NodeFeature, OperationSource {
     func recordsChanged(_ keys: [RecordKey]) { records.storeChanged(keys) }
     func workerJoined(_ process: WorkerProcess) { keeper.fill(process) }
 
+    func resend(_ part: MissedPart, to process: WorkerProcess) {
+        if part == .automaticCertificates { keeper.fill(process) }
+    }
+
     func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
         keeper.registered(endpoint, tunnel: tunnel, at: process)
     }

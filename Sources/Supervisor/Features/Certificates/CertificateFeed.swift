@@ -67,6 +67,7 @@ struct CertificateFeed {
             }
         } catch {
             log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }
+            for process in workers { process.noteMissed(.automaticCertificates) }
         }
     }
 }

@@ -40,17 +40,20 @@ final class AutomaticCertificates {
     /// A context takes about 40 KiB.
     private static let preparedMax = 1_024
 
-    /// Applies the updates in a memory file.
-    func take(_ file: consuming OwnedDescriptor?, _ length: UInt64) {
+    /// Applies the updates in a memory file. False if the file did not arrive, or can't be read.
+    @discardableResult
+    func take(_ file: consuming OwnedDescriptor?, _ length: UInt64) -> Bool {
         var buffer = ByteBuffer()
         defer {
             var span = buffer.mutableSpan
             SecretBytes.wipe(&span)
         }
         CredentialBundle.makeRoom(min(Int(clamping: length), CertificateUpdate.fileBytesMax), in: &buffer)
-        guard let file, (try? MemoryFile.read(file.raw, bytesMax: CertificateUpdate.fileBytesMax, into: &buffer)) != nil else { return }
+        guard let file, (try? MemoryFile.read(file.raw, bytesMax: CertificateUpdate.fileBytesMax, into: &buffer)) != nil
+        else { return false }
         for update in (try? CertificateUpdate.all(in: buffer.span)) ?? [] { apply(update, buffer.span.extracting(update.value)) }
         changed()
+        return true
     }
 
     private func apply(_ update: CertificateUpdate, _ value: Span<UInt8>) {
