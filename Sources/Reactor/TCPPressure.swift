@@ -16,7 +16,11 @@ public enum TCPPressure {
     public static var advice: String? {
         let limits = text("/proc/sys/net/ipv4/tcp_mem").split(separator: "\t")
         guard limits.count == 3, let pressure = Int(limits[1]), pressure < machinePages / 4 else { return nil }
-        return "Slow downloads can make Linux throttle all connections. Raise its limit, also in /etc/sysctl.d:\n  \(command)\n"
+        return """
+            Slow downloads can make Linux throttle all connections. Raise its limit, also for the next boot:
+              echo 'net.ipv4.tcp_mem = \(pages)' > /etc/sysctl.d/90-piko.conf && sysctl -p /etc/sysctl.d/90-piko.conf
+
+            """
     }
 
     /// Reads the column `press` of /proc/net/protocols.
@@ -26,10 +30,12 @@ public enum TCPPressure {
         return rows.contains { $0.first == "TCP" && $0.dropFirst(column).first == "yes" }
     }
 
+    private static var command: String { "sysctl -w net.ipv4.tcp_mem='\(pages)'" }
+
     /// Lets the pressure begin at half of the machine's memory, where a node's budget ends.
-    private static var command: String {
+    private static var pages: String {
         let tenth = machinePages / 10
-        return "sysctl -w net.ipv4.tcp_mem='\(4 * tenth) \(5 * tenth) \(6 * tenth)'"
+        return "\(4 * tenth) \(5 * tenth) \(6 * tenth)"
     }
 
     private static var machinePages: Int { sysconf(Int32(_SC_PHYS_PAGES)) }
