@@ -97,6 +97,20 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
         #expect(book.claim("host=f.b", "v/b") == "full")
     }
 
+    /// Each limit is 3 in turn, and the others are far away.
+    @Test(arguments: ["tokenLimit", "tenantLimit", "full"], [[4], [2, 2], [1, 3], [3, 1], [1, 1, 1, 1]])
+    func aLimitHoldsInOneOfferAndInPieces(limit: String, pieces: [Int]) {
+        var book = LeaseBook(countMax: limit == "full" ? 3 : 100)
+        let rules = Rules(countMax: limit == "tenantLimit" ? 3 : 100)
+        var answers: [String] = []
+        for (piece, size) in pieces.enumerated() {
+            let hosts = (0..<size).map { "host=h\(piece)-\($0).b" }.joined(separator: ",")
+            answers.append(book.claim(hosts, "t/e\(piece)", countMax: limit == "tokenLimit" ? 3 : 100, rules: rules))
+        }
+        #expect(answers.firstIndex(of: limit) == pieces.count - 1)
+        #expect(book.records.count == pieces.dropLast().reduce(0, +))
+    }
+
     @Test func releasedNamesGiveWayToNewOnes() {
         var book = LeaseBook(countMax: 4)
         _ = book.claim("host=shop.example.com", "a")

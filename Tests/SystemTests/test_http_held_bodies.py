@@ -80,24 +80,29 @@ def test_verified_webhooks_count_until_the_service_answers(node, real_agent, ser
     assert post(1) == OK
 
 
-def test_forward_auth_answers_share_a_limit(new_node, tunnel):
+def test_forward_auth_answers_share_a_limit(new_node, tunnel, peers):
     node = new_node(workers=1, config=rules({"match": "app", "forward_auth": {"endpoint_id": "checker", "path": "/"}},
                                             proxy={"public_url": "https://*.piko.test"}))
     node.expected_errors.append('"request"')
     long = http1.response(403, body=bytes(MIB))
     answers = {"unfinished": long[:-1], "long": long, "short": http1.response(403, body=b"no"), "good": http1.response(body=bytes(MIB))}
-    tunnel(node, agents.Recorder(lambda asked: answers[asked.get("cookie")]), name="checker", judged=False)
+    checker = tunnel(node, agents.Recorder(lambda asked: answers[asked.get("cookie")]), name="checker", judged=False)
     tunnel(node, name="app")
 
     def ask(cookie):
         return request(node.proxy, headers=[("Cookie", cookie)], host="app.piko.test", timeout=30 * SLOW)
-    assert ask("long").body == bytes(MIB)
+    # Together, these exceed the limit of 32 MiB.
+    for _ in range(40):
+        assert ask("long").body == bytes(MIB)
     with contextlib.ExitStack() as stack:
         def is_full():
             stack.enter_context(Connection(node.proxy)).send("GET / HTTP/1.1\r\nHost: app.piko.test\r\nCookie: unfinished\r\n\r\n")
             return verdict(ask("long")) == (503, "auth_unavailable")
         assert any(is_full() for _ in range(100))
         assert (ask("short").body, verdict(ask("good"))) == (b"no", OK)
+        peers.call(checker.abort())
+    tunnel(node, agents.Recorder(lambda asked: long), name="checker", judged=False)
+    wait_until(lambda: ask("long").body == bytes(MIB), 30 * SLOW, "the room of the aborted answers")
 
 
 @pytest.mark.parametrize("framing", ["Content-Length: 30000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n7530\r\n"])

@@ -62,6 +62,24 @@ def test_long_and_chunked_bodies_are_held_up_to_a_limit(node, hooks, host):
     assert [one.body for one in seen] == [body] * 3
 
 
+@pytest.mark.parametrize("pieces", [None, 1, 2, 300], ids=["length", "one chunk", "two chunks", "many chunks"])
+def test_the_limit_of_a_body_is_exact_in_each_framing(node, hooks, host, pieces):
+    _, seen = hooks("github", "--webhook-max-bytes", "3000")
+    for size, expected in (3_000, OK), (3_001, (413, "body_limit")), (3_000, OK):
+        body = bytes(size)
+        if pieces:
+            step = -(-size // pieces)
+            framing = ("Transfer-Encoding", "chunked")
+            wire = b"".join(http1.chunk(body[start : start + step]) for start in range(0, size, step)) + b"0\r\n\r\n"
+        else:
+            framing, wire = ("Content-Length", size), body
+        lines = "".join(f"{name}: {value}\r\n" for name, value in (*signed("github", body), framing))
+        with Connection(node.proxy, timeout=30 * SLOW) as client:
+            client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\n{lines}\r\n".encode() + wire)
+            assert verdict(client.read_response()) == expected
+    assert [len(one.body) for one in seen] == [3_000] * 2
+
+
 def test_standard_also_has_the_header_names_of_svix(node, hooks, host):
     inspector, seen = hooks("standard")
     usual = signed("standard", BODY)

@@ -52,6 +52,23 @@ import Testing
         return try #require(LoginKeys(config))
     }
 
+    /// A worker remembers the cookies that it has opened. A shorter lifetime applies to them too.
+    @Test(arguments: [60, 600] as [UInt64])
+    func aRememberedSessionEnds(lifetime: UInt64) throws {
+        var config = try keys("key").config
+        config.sessionLifetime = .seconds(600)
+        let issuer = try #require(LoginKeys(config))
+        let provider = try #require(issuer.mark(ofProvider: nil))
+        let visitor = Visitor(subject: "ada", email: "", domain: "")
+        let session = Session(provider: provider, terms: nil, host: [], endpoint: [], began: 1_000, groupsDigest: "", visitor: visitor)
+        let cookie = Array(issuer.cookie(for: session).value.utf8)
+        config.sessionLifetime = .seconds(lifetime)
+        let worker = try #require(LoginKeys(config))
+        let end = 1_000 + lifetime
+        let subjects = [1_000, end - 1, end, end + 3_599].map { worker.session(in: cookie.span, now: $0)?.visitor.subject }
+        #expect(subjects == ["ada", "ada", nil, nil])
+    }
+
     @Test func aSealedValueOpensOnlyUnchangedInTimeAndForItsPurpose() throws {
         let (old, fields) = (try keys("old"), ["", "a\nb", "9999999999"])
         let sealed = Array(old.seal(.ticket, fields, until: 100).utf8)
