@@ -220,6 +220,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             (tunnel.agent != nil, Direct.transport), (tunnel.hasPreambles, Direct.preambles), (heedsHealth, Direct.health),
             (path == .intact, Direct.probes), (path == .rewritten, Direct.rewritten), (isZeroCopy, Direct.zeroCopy),
             (isZeroCopy && ZeroCopy.hasAddressList(tunnel.endpoint, port.authentications), Direct.addressList),
+            (path == .intact, Direct.echoes),
         ]
         let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
