@@ -31,6 +31,12 @@ public enum Direct {
     public static let probeProtocol: StaticString = "piko-probe/1"
     /// In `x-piko-transport`, of a session's 101: the server answers probes.
     public static let probes: StaticString = "probe/1"
+    /// In `Upgrade`, of a connection that tests whether the path carries unframed bytes.
+    public static let echoProtocol: StaticString = "piko-echo/1"
+    /// In `x-piko-transport`, of a session's 101: the server answers that probe too.
+    public static let echoes: StaticString = "echo/1"
+    /// The most that such a probe may send.
+    public static let echoBytesMax = 32
     /// In `x-piko-transport`, of a 101: an HTTP proxy has changed the request.
     public static let rewritten: StaticString = "rewritten/1"
     /// In `Connection`, of a request for a raw connection: the client asks whether it may send early data in future.
