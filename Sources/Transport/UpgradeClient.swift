@@ -90,6 +90,7 @@ public struct Upgraded {
     public var wasRewritten: Bool = false
     /// Whether the session's server answers path probes.
     public var answersProbes: Bool = false
+    public var answersEchoes: Bool = false
     /// Whether the session's server seems to be the original Piko.
     public var isOriginal: Bool = false
     /// The credential for data connections.
@@ -137,11 +138,16 @@ public final class UpgradeClient: ChannelDelegate {
     private var earlyLook: CallbackTimer?
     private var isOver = false
     private var isRefused = false
+    /// Reads a refusal, once `head` has shown that the answer is one.
+    private var refusal = ResponseReader(to: .get)
+    private var refusalBytes = 0
     /// Whether a refusal came from something in front of the server. Every Piko, the original too, answers `{"error":"…"}`.
     package private(set) var isRefusalForeign = false
 
     /// The most of a refusal's body that is read.
     private static let bodyBytesMax = 4_096
+    /// The same with its framing, which may also hold chunk extensions and trailers.
+    private static let framedBytesMax = 8 * bodyBytesMax
 
     /// Sends the request, and tells `completion` within `timeout`, counted from now. `early`: what was received of the channel
     /// before.
@@ -160,7 +166,7 @@ public final class UpgradeClient: ChannelDelegate {
             earlyLook = CallbackTimer(loop) { [unowned self] in if !self.isOver { self.look() } }
             earlyLook?.schedule(after: .zero)
         }
-        timer = CallbackTimer(loop) { [unowned self] in self.fail(.timeout) }
+        timer = CallbackTimer(loop) { [unowned self] in if isRefused { refused() } else { fail(.timeout) } }
         timer?.schedule(after: timeout)
         channel.delegate = self
         if isConnected { send() }
@@ -208,17 +214,15 @@ public final class UpgradeClient: ChannelDelegate {
 
     public override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
         guard !isOver else { return }
+        if isRefused { return readRefusal(bytes.span) }
         input.append(bytes.span)
         look()
     }
 
     private func look() {
-        if isRefused {
-            if input.count - head.length >= Self.bodyBytesMax { refused() }
-            return
-        }
-        do {
-            guard try parser.parse(input.span, into: &head) == .complete else { return }
+        guard !isRefused else { return }
+        do throws(HTTPError) {
+            guard try readFinalHead() else { return }
         } catch {
             fail(.protocolViolation("the answer to the upgrade is not HTTP: \(error.reason)"))
             return
@@ -227,8 +231,33 @@ public final class UpgradeClient: ChannelDelegate {
             upgraded()
         } else {
             isRefused = true
-            if let length = head.contentLength, UInt64(input.count - head.length) >= length { refused() }
+            let received = input.withSpan(0..<input.count) { [UInt8](copying: $0) }
+            readRefusal(received.span)
         }
+    }
+
+    /// Returns true once `input` starts with a complete head that is no interim response.
+    private func readFinalHead() throws(HTTPError) -> Bool {
+        while true {
+            let progress = try input.withSpan(0..<input.count) { bytes throws(HTTPError) in try parser.parse(bytes, into: &head) }
+            guard progress == .complete else { return false }
+            if head.status >= 200 || head.status == 101 { return true }
+            input.consume(head.length)
+            parser.reset()
+            head = Head()
+        }
+    }
+
+    private func readRefusal(_ bytes: Span<UInt8>) {
+        do throws(HTTPError) {
+            try refusal.read(bytes)
+        } catch {
+            // The status counts, even if the body is broken.
+            return refused()
+        }
+        refusalBytes += bytes.count
+        let hasEnough = refusal.bodyBytes >= Self.bodyBytesMax || refusalBytes - head.length >= Self.framedBytesMax
+        if hasEnough || refusal.response?.isComplete == true { refused() }
     }
 
     private func upgraded() {
@@ -298,6 +327,7 @@ public final class UpgradeClient: ChannelDelegate {
         result.isHome = Direct.names(head, bytes, .xPikoTransport, Direct.home)
         result.wasRewritten = Direct.names(head, bytes, .xPikoTransport, Direct.rewritten)
         result.answersProbes = Direct.names(head, bytes, .xPikoTransport, Direct.probes)
+        result.answersEchoes = Direct.names(head, bytes, .xPikoTransport, Direct.echoes)
         // Our oldest release may send only Date. A proxy that adds Date usually adds Server too.
         result.isOriginal = !head.contains(.xPikoTransport) && (!head.contains(.date) || head.contains(.server))
         result.heedsHealth = Direct.names(head, bytes, .xPikoTransport, Direct.health)
@@ -307,14 +337,10 @@ public final class UpgradeClient: ChannelDelegate {
     }
 
     private func refused() {
-        var bytes: [UInt8] = []
-        input.withSpan(head.length..<min(input.count, head.length + Self.bodyBytesMax)) { text in
-            for index in text.indices where text[index] >= 0x20 { bytes.append(text[index]) }
-        }
-        var message = String(decoding: bytes, as: UTF8.self)
+        let body: [UInt8] = refusal.response?.body ?? []
+        var message = String(decoding: body.prefix(Self.bodyBytesMax).filter { $0 >= 0x20 }, as: UTF8.self)
         let prefix = "{\"error\":\""
-        // A proxy may have put the body into chunks.
-        isRefusalForeign = !head.contains(.xPikoCause) && !bytes.drop { $0 != UInt8(ascii: "{") }.starts(with: prefix.utf8)
+        isRefusalForeign = !head.contains(.xPikoCause) && !message.hasPrefix(prefix)
         if message.hasPrefix(prefix), let end = message.dropFirst(prefix.count).firstIndex(of: "\"") {
             message = String(message.dropFirst(prefix.count)[..<end])
         }
