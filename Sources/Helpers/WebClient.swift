@@ -80,11 +80,17 @@ final class WebClient {
     }
 
     private func proxy(for server: ServerURL) throws(RequestFailure) -> NamedProxy? {
+        let invalid = RequestFailure.local(
+            "HTTPS_PROXY is not valid; write it as http://USER:PASSWORD@HOST:PORT, or add \(server.host) to NO_PROXY")
+        let found: NamedProxy?
         do throws(ConfigError) {
-            return try ProxyEnvironment(ProgramEnvironment.variables).proxy(for: server)
+            found = try ProxyEnvironment(ProgramEnvironment.variables).proxy(for: server)
         } catch {
-            throw .local("HTTPS_PROXY is not valid; write it as http://USER:PASSWORD@HOST:PORT, or add \(server.host) to NO_PROXY")
+            throw invalid
         }
+        // Servers have always passed a SOCKS proxy over, and an upgrade must not reroute their requests.
+        if found?.proxy.kind == .socks5 { throw invalid }
+        return found
     }
 
     private func trust() throws(RequestFailure) -> TLSContext? {

@@ -14,7 +14,7 @@ public struct PikoConfiguration: Sendable {
     public var transport: Transport = .auto
     /// The settings for `https` URLs.
     public var tls: TLS = TLS()
-    /// The HTTP proxy on the way to the server.
+    /// The HTTP or SOCKS5 proxy on the way to the server.
     public var httpProxy: HTTPProxy = .environment
     /// The time limit for opening a connection, and for delivering its last bytes when it closes.
     public var timeout: Duration = .seconds(30)
@@ -84,7 +84,7 @@ public struct PikoConfiguration: Sendable {
         }
     }
 
-    /// A proxy that supports `CONNECT`.
+    /// An HTTP proxy that supports `CONNECT`, or a SOCKS5 proxy.
     public struct HTTPProxy: Sendable, CustomReflectable {
         var text: String?
         var path: String?
@@ -94,7 +94,7 @@ public struct PikoConfiguration: Sendable {
         /// Uses no proxy, whatever the environment says.
         public static let disabled: HTTPProxy = HTTPProxy(text: "none")
 
-        /// The proxy at `http://USER:PASSWORD@HOST:PORT`. The credentials are optional.
+        /// The proxy at `http://USER:PASSWORD@HOST:PORT` or `socks5://USER:PASSWORD@HOST:PORT`. The credentials are optional.
         public static func url(_ url: String) -> HTTPProxy { HTTPProxy(text: url) }
 
         /// A file with the proxy's URL, read for each connection.

@@ -14,12 +14,21 @@ public enum ConnectFailure: Error, Equatable, Sendable {
     /// It ended or broke the connection before it had answered.
     case closed
     case timeout
+    case socks(SOCKSFailure)
 }
 
-/// One CONNECT. Keeps itself alive through its stream until it is over.
+/// What a proxy is asked, in its protocol.
+public enum ProxyRequest: Sendable {
+    case http(ConnectRequest)
+    case socks(SOCKSHandshake)
+}
+
+/// One CONNECT, in HTTP or SOCKS5. Keeps itself alive through its stream until it is over.
 public final class ConnectClient: ChannelDelegate {
     private let stream: Stream
     private var answer = ConnectAnswer()
+    /// Nil for an HTTP proxy.
+    private var socks: SOCKSHandshake?
     private var timer: CallbackTimer?
     private var completion: ((Result<[UInt8], ConnectFailure>) -> Void)?
 
@@ -27,7 +36,7 @@ public final class ConnectClient: ChannelDelegate {
     /// cancelled: with the bytes of the tunnel that came with the answer (the stream is paused then and has no delegate), or
     /// with the failure (the stream is closed then).
     public init(
-        _ loop: Loop, over stream: Stream, request: ConnectRequest, timeout: Duration,
+        _ loop: Loop, over stream: Stream, request: ProxyRequest, timeout: Duration,
         completion: @escaping (Result<[UInt8], ConnectFailure>) -> Void
     ) {
         self.stream = stream
@@ -36,9 +45,16 @@ public final class ConnectClient: ChannelDelegate {
         timer = CallbackTimer(loop) { [unowned self] in self.fail(.timeout) }
         timer?.schedule(after: max(.zero, timeout))
         stream.delegate = self
-        var bytes = ByteBuffer()
-        request.write(into: &bytes)
-        stream.write(bytes.span)
+        switch request {
+        case .http(let connect):
+            var bytes = ByteBuffer()
+            connect.write(into: &bytes)
+            stream.write(bytes.span)
+        case .socks(let handshake):
+            socks = handshake
+            let greeting = handshake.greeting
+            stream.write(greeting.span)
+        }
         stream.resumeReading()
     }
 
@@ -52,13 +68,28 @@ public final class ConnectClient: ChannelDelegate {
 
     public override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
         guard completion != nil else { return }
+        if socks == nil { readHTTP(bytes.span) } else { readSOCKS(bytes.span) }
+    }
+
+    private func readSOCKS(_ bytes: Span<UInt8>) {
+        do throws(SOCKSFailure) {
+            guard let step = try socks?.take(bytes) else { return }
+            switch step {
+            case .wait: break
+            case .send(let message): stream.write(message.span)
+            case .tunnel(let early): succeed(early: early)
+            }
+        } catch {
+            fail(.socks(error))
+        }
+    }
+
+    private func readHTTP(_ bytes: Span<UInt8>) {
         do throws(ConnectAnswerError) {
-            guard let outcome = try answer.take(bytes.span) else { return }
+            guard let outcome = try answer.take(bytes) else { return }
             switch outcome {
             case .tunnel(let early):
-                stream.pauseReading()
-                stream.delegate = nil
-                finish(.success(early))
+                succeed(early: early)
             case .refused(let status, let reason):
                 fail(.refused(status: status, reason: reason))
             }
@@ -73,6 +104,12 @@ public final class ConnectClient: ChannelDelegate {
     public override func channelEnded(_ channel: Channel) { fail(.closed) }
 
     public override func channelFailed(_ channel: Channel, error: ChannelError) { fail(.closed) }
+
+    private func succeed(early: [UInt8]) {
+        stream.pauseReading()
+        stream.delegate = nil
+        finish(.success(early))
+    }
 
     private func fail(_ failure: ConnectFailure) {
         guard completion != nil else { return }

@@ -7,7 +7,7 @@ import Testing
 @testable import PikoTunnels
 
 @Suite struct ProxyLoginsTests {
-    @Test(arguments: [("http://ada:wrong@proxy:3128", 4), ("http://proxy:3128", 360)])
+    @Test(arguments: [("http://ada:wrong@proxy:3128", 4), ("socks5://ada:wrong@proxy", 4), ("http://proxy:3128", 360)])
     func attemptsInAnHour(url: String, count: Int) throws {
         let setting = try ProxySetting(settingText: url)
         guard case .through(let proxy) = setting else { throw SettingError("names no proxy") }
@@ -17,7 +17,7 @@ import Testing
             let now = Instant(nanoseconds: 0) + .seconds(step * 10)
             guard logins.decide(proxy, now: now) == .send else { continue }
             sent += 1
-            logins.note(status: 407, from: proxy, now: now)
+            logins.note(.rejected, from: proxy, now: now)
         }
         #expect(sent == count)
     }

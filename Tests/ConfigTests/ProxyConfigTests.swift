@@ -10,6 +10,10 @@ import Testing
         OutboundProxy(host: host, port: port, credentials: user.map { OutboundProxy.Credentials(user: $0, password: password) })
     }
 
+    private static func socks(_ port: UInt16, _ credentials: OutboundProxy.Credentials? = nil) -> OutboundProxy {
+        OutboundProxy(kind: .socks5, host: "a", port: port, credentials: credentials)
+    }
+
     /// A URL, what it means, and how it is written back.
     static let urls: [(String, OutboundProxy, String)] = [
         ("http://proxy.example:3128", proxy("proxy.example", 3128), "http://proxy.example:3128"),
@@ -23,6 +27,8 @@ import Testing
         ("http://u:p@ss:w@a:1", proxy("a", 1, "u", "p@ss:w"), "http://u:p%40ss%3Aw@a:1"),
         ("http://d%5Cu:%2F%3f%23%25%20%40@[fe80::1%eth0]:1", proxy("fe80::1%eth0", 1, "d\\u", "/?#% @"), "http://d%5Cu:%2F%3F%23%25%20%40@[fe80::1%eth0]:1"),
         ("http://u:%C3%A9@a:1", proxy("a", 1, "u", "é"), "http://u:%C3%A9@a:1"), ("http://u:é@a:1", proxy("a", 1, "u", "é"), "http://u:%C3%A9@a:1"),
+        ("socks5://a", socks(1080), "socks5://a:1080"), ("SOCKS5H://a:1/", socks(1), "socks5://a:1"),
+        ("socks5://d%3Au:p@a:1", socks(1, OutboundProxy.Credentials(user: "d:u", password: "p")), "socks5://d%3Au:p@a:1"),
     ]
 
     @Test(arguments: urls.indices)
@@ -44,7 +50,8 @@ import Testing
         ("http://a:65536", "has no valid host and port"), ("http://a:b", "has no valid host and port"), ("http://::1:80", "has no valid host and port"),
         ("http://[::1", "has no valid host and port"), ("http://u:p@", "has no valid host and port"),
         ("http://a%3Ab:c@h:1", "has a user with a colon"), ("https://a:1", "is an https URL"), ("HTTPS://u:p@a", "is an https URL"),
-        ("socks5://a:1", "is a SOCKS proxy"), ("socks5h://a:1", "is a SOCKS proxy"), ("socks4://a:1", "is a SOCKS proxy"),
+        ("socks://a:1", "is a SOCKS proxy"), ("socks4://a:1", "is a SOCKS proxy"),
+        ("socks5://u:\(String(repeating: "p", count: 256))@a", "has a user or password of more than 255 bytes"),
         ("http://" + String(repeating: "a", count: 4_096), "is longer than 4096 bytes"),
     ]
 
@@ -57,6 +64,15 @@ import Testing
         } catch {
             #expect(error.message.hasPrefix(words), "\(text): \(error.message)")
         }
+    }
+
+    @Test(arguments: [
+        ("socks4://u:s3cret@p:1", true), ("socks5://u:s3cret/x@p:1", true), ("https://p:1", true), ("socks5://u:s3cret", false),
+        ("socks5://u:x@s3cret/x", false), ("s3cret", false),
+    ])
+    func aRefusalNamesTheProxyButNoPassword(text: String, hasAddress: Bool) {
+        let message = #expect(throws: SettingError.self) { try OutboundProxy(url: text) }?.message ?? ""
+        #expect(message.hasSuffix("; the proxy is p:1") == hasAddress && !message.contains("s3cret"), "\(message)")
     }
 }
 
@@ -85,7 +101,7 @@ import Testing
 
     /// The value is never shown: it may hold a password.
     static let refusals: [(String, String?, String)] = [
-        ("agent http a 1 --connect.proxy-url socks5://u:s3cret@p", nil, "--connect.proxy-url: the value is a SOCKS proxy"),
+        ("agent http a 1 --connect.proxy-url socks4://u:s3cret@p", nil, "--connect.proxy-url: the value is a SOCKS proxy"),
         ("agent http a 1 --connect.proxy-url u:s3cret@p:1", nil, "--connect.proxy-url: the value is not a proxy's URL"),
         ("agent start", "connect: {proxy_url: 'https://u:s3cret@p'}\n", "file.yaml:1:22: connect.proxy_url: the value is an https URL"),
         ("agent http a 1 --connect.proxy-url http://p --connect.proxy-url-file f", nil, "connect.proxy_url_file: connect.proxy_url is set, too"),
@@ -141,7 +157,7 @@ import Testing
         (["HTTP_PROXY": "p:1", "NO_PROXY": "example.com"], false, nil), (["HTTP_PROXY": "p:1", "no_proxy": "*"], false, nil),
         (["HTTP_PROXY": "p:1", "NO_PROXY": "other", "no_proxy": "*"], false, "p:1 HTTP_PROXY"), (["HTTP_PROXY": "p:1", "NO_PROXY": "example.com:443"], false, "p:1 HTTP_PROXY"),
         (["HTTPS_PROXY": "p:1", "NO_PROXY": "example.com:443"], true, nil), (["ALL_PROXY": "p:1"], false, nil),
-        (["HTTP_PROXY": "socks5://p", "NO_PROXY": "*"], false, nil),
+        (["HTTP_PROXY": "socks4://p", "NO_PROXY": "*"], false, nil), (["HTTP_PROXY": "socks5://p"], false, "p:1080 HTTP_PROXY"),
     ]
 
     @Test(arguments: variables.indices)
@@ -152,7 +168,7 @@ import Testing
     }
 
     /// What can't be used is refused, not passed by: connections would go past the proxy.
-    @Test(arguments: ["https://u:s3cret@p", "socks5://u:s3cret@p", "http://u:s3cret@p/path", "u:s3cret@", "http://"])
+    @Test(arguments: ["https://u:s3cret@p", "socks4://u:s3cret@p", "http://u:s3cret@p/path", "u:s3cret@", "http://"])
     func refuses(value: String) {
         do throws(ConfigError) {
             let found = try ProxyEnvironment(["HTTP_PROXY": value]).proxy(for: Self.plain)

@@ -238,7 +238,7 @@ def test_a_server_that_is_away(start):
     ({"urls": ""}, "urls: is empty"), ({"urls": "ftp://127.0.0.1"}, "urls: "), ({"endpoint": "a\r\nb"}, "endpoint: "),
     ({"endpoint": ""}, "endpoint: "), ({"redundancy": 9}, "redundancy: "), ({"redundancy": 0}, "redundancy: "), ({"grace": -1}, "grace: "),
     ({"timeout": 2**62}, "timeout: "), ({"token": "a\nb"}, "token: "), ({"token_file": "/nonexistent"}, "token: "),
-    ({"tenant": "a b"}, "tenant: "), ({"proxy": "socks5://127.0.0.1"}, "httpProxy: "), ({"root_cas": "/nonexistent"}, "tls.rootCAsFile"),
+    ({"tenant": "a b"}, "tenant: "), ({"proxy": "socks4://127.0.0.1"}, "httpProxy: "), ({"root_cas": "/nonexistent"}, "tls.rootCAsFile"),
     ({"backend": "kqueue"}, "set the environment"), ({"command": "forward", "port": 70000}, "address: "),
 ])
 def test_bad_configuration(start, options, words):

@@ -16,9 +16,12 @@ import abilities
 from agent_life import agent_file, listeners  # noqa: F401
 from peer import agent as agents
 from peer import http1
+from peer.connect_proxy import ConnectProxy
 from peer.http1 import request, wait_until
+from peer.socks_proxy import SocksProxy
 from programs import SLOW, command_of
 from support.certificates import certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.confinement import with_hosts
 from support.connect_proxy import CREDENTIALS, NAME, NO_ENVIRONMENT, PASSWORD, USER, connect_proxy  # noqa: F401
 from support.ports import free_port
 
@@ -177,7 +180,7 @@ def test_credentials_and_their_file(node, connect_proxy, real_agent, service, en
     line = failure_with(f"{proxy.url()}\n")("asks for credentials: status 407; add them to connect.proxy_url_file")
     assert line["level"] == "warn" and line["err"].startswith(f"proxy 127.0.0.1:{proxy.port} (connect.proxy_url_file)") and "backoff" in line
     failure_with(proxy.url("us%20er:wr%6Fng"))("rejected the credentials: status 407; correct them in connect.proxy_url_file")
-    failure_with(proxy.url(URL_CREDENTIALS).replace("http:", "socks5:"))(f"connect.proxy_url_file: {path}: the URL is a SOCKS proxy")
+    failure_with(proxy.url(URL_CREDENTIALS).replace("http:", "socks4:"))(f"connect.proxy_url_file: {path}: the URL is a SOCKS proxy")
     path.write_text(f" {proxy.url(URL_CREDENTIALS)}\n")
     agent.wait_log("^connected$", timeout=60)
     assert request(node.proxy, host=host).status == 200
@@ -215,6 +218,20 @@ def test_failures_are_tried_again(node, connect_proxy, real_agent, service, endp
     agent.wait_log("^connected$", timeout=60)
     assert request(node.proxy, host=host).status == 200
     assert_hidden(agent)
+
+
+@abilities.NAMESPACES.needed
+@pytest.mark.parametrize("kind, answer, leaves", [
+    (ConnectProxy, b"HTTP/1.1 503 No Route\r\n\r\n", True), (ConnectProxy, None, True), (SocksProxy, b"\x05\x03", True),
+    (ConnectProxy, b"HTTP/1.1 407 Who\r\n\r\n", False)], ids=["503", "silent", "socks", "407"])
+def test_a_broken_proxy_is_left_for_its_second_address(node, connect_proxy, real_agent, endpoint, tmp_path, kind, answer, leaves):
+    first = connect_proxy(kind=kind, answers=[answer] * 2)
+    second = connect_proxy("127.0.0.2", first.port, kind=kind)
+    (tmp_path / "hosts").write_text("127.0.0.1 proxy.test\n127.0.0.2 proxy.test\n")
+    flags = ["--connect.proxy-url", first.url().replace("127.0.0.1", "proxy.test"), "--connect.timeout", f"{3 * SLOW:g}s"]
+    real_agent(url(node.upstream), "http", endpoint, 1, *flags, before_exec=lambda: with_hosts(tmp_path / "hosts"),
+               environment={"RESOLV_MULTI": "on"})
+    assert bool(second.tunnels) == leaves
 
 
 def test_nobody_listens(node, program, backend, tunnel, endpoint):
@@ -273,7 +290,7 @@ def test_environment(node, connect_proxy, real_agent, service, endpoint, host, r
     assert_hidden(agent)
 
 
-@pytest.mark.parametrize("value", ["socks5://us%20er:p%2540ss%3Aw%2Frd@p:1", "https://us%20er:p%2540ss%3Aw%2Frd@p:1"])
+@pytest.mark.parametrize("value", ["socks4://us%20er:p%2540ss%3Aw%2Frd@p:1", "https://us%20er:p%2540ss%3Aw%2Frd@p:1"])
 @pytest.mark.parametrize("line", [("agent", "http", "e", "1"), ("forward", "1", "e")])
 def test_what_can_not_be_used_is_said(program, line, value):
     """In the environment as in a flag: nothing goes past a proxy that somebody meant."""

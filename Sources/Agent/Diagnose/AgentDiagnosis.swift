@@ -178,7 +178,7 @@ final class AgentDiagnosis {
         var rest = (["DNS", "TCP"] + (secure == nil ? [] : ["TLS"])).map { prefix + $0 }
         do throws(ConfigError) {
             if let proxy = try route.proxy() {
-                tunnel = ProxyTunnel(proxy: proxy, target: target)
+                tunnel = ProxyTunnel(proxy: proxy, to: url)
                 rest.insert(prefix + "CONNECT", at: 2)
                 report.add(prefix + "proxy", .ok, "\(proxy.proxy.authority) (\(proxy.source)); the proxy resolves the server's name")
             } else {

@@ -1,15 +1,22 @@
-// The HTTP proxy through which an agent, or `forward`, reaches its server: its URL, and the keys that name it.
+// The proxy through which an agent, or `forward`, reaches its server: its URL, and the keys that name it.
 //
 // The URL may hold a password, so nothing here puts more than host and port into a message or a description; only
 // `settingText` has the whole of it, for the text form of a configuration.
 
 import PikoText
 
-/// A proxy that is asked with CONNECT, in the open.
+/// An HTTP or SOCKS5 proxy, which is asked for a tunnel without TLS.
 public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, CustomDebugStringConvertible {
+    /// The proxy's protocol, named by its URL scheme.
+    public enum Kind: String, Sendable {
+        case http, socks5
+
+        var defaultPort: UInt16 { self == .http ? 80 : 1080 }
+    }
+
     /// What the proxy is shown, as its URL means it: percent-decoded.
     public struct Credentials: Hashable, Sendable, CustomStringConvertible, CustomDebugStringConvertible {
-        /// Without a colon (RFC 7617 section 2).
+        /// For an HTTP proxy, without a colon (RFC 7617 section 2).
         public var user: String
         public var password: String
 
@@ -22,6 +29,7 @@ public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, Custom
         public var debugDescription: String { description }
     }
 
+    public var kind: Kind
     /// A name or an IP address without brackets, never empty.
     public var host: String
     /// 1 … 65535.
@@ -29,55 +37,71 @@ public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, Custom
     /// nil: the proxy is shown none.
     public var credentials: Credentials?
 
-    /// The port of an http URL that names none.
-    public static let defaultPort: UInt16 = 80
     /// Bytes of a URL.
     static let bytesMax = 4_096
+    /// Bytes of a SOCKS5 user or password (RFC 1929 section 2).
+    private static let socksFieldBytesMax = 255
 
-    public init(host: String, port: UInt16 = OutboundProxy.defaultPort, credentials: Credentials? = nil) {
+    public init(kind: Kind = .http, host: String, port: UInt16, credentials: Credentials? = nil) {
+        self.kind = kind
         self.host = host
         self.port = port
         self.credentials = credentials
     }
 
-    /// From `http://USER:PASSWORD@HOST:PORT`, of which the credentials and the port may be missing.
+    /// From `SCHEME://USER:PASSWORD@HOST:PORT`, of which the credentials and the port may be missing.
     public init(url text: String) throws(SettingError) {
         if text.utf8.count > Self.bytesMax { throw SettingError("is longer than \(Self.bytesMax) bytes") }
         guard let end = text.firstRange(of: "://") else { throw Self.malformed }
-        try Self.check(scheme: text[..<end.lowerBound].lowercased())
         var rest = text[end.upperBound...]
         if rest.hasSuffix("/") { rest.removeLast() }
-        // A password that was not encoded is the usual reason for these.
-        if rest.contains(where: { "/?# ".contains($0) }) { throw Self.malformed }
-        if let at = rest.lastIndex(of: "@") {
-            credentials = try Self.credentials(rest[..<at])
-            rest = rest[rest.index(after: at)...]
+        let at = rest.lastIndex(of: "@")
+        let address = at.map { rest[rest.index(after: $0)...] } ?? rest
+        do throws(SettingError) {
+            let kind = try Self.kind(ofScheme: text[..<end.lowerBound].lowercased())
+            // A password that was not encoded is the usual reason for these.
+            if rest.contains(where: { "/?# ".contains($0) }) { throw Self.malformed }
+            let credentials = try Self.credentials(rest[..<(at ?? rest.startIndex)], for: kind)
+            guard let (host, port) = Self.hostAndPort(address, for: kind) else {
+                throw SettingError("has no valid host and port (for example http://proxy.example.com:3128)")
+            }
+            self = OutboundProxy(kind: kind, host: host, port: port, credentials: credentials)
+        } catch {
+            // Anything but a valid address may be a part of the password.
+            guard Self.hostAndPort(address, for: .http) != nil else { throw error }
+            throw SettingError("\(error.message); the proxy is \(address)")
         }
-        guard let (host, port) = AddressText.split(String(rest), defaultPort: Self.defaultPort), AddressText.isHost(host), port > 0 else {
-            throw SettingError("has no valid host and port (for example http://proxy.example.com:3128)")
-        }
-        self.host = host
-        self.port = port
+    }
+
+    private static func hostAndPort(_ text: Substring, for kind: Kind) -> (host: String, port: UInt16)? {
+        guard let (host, port) = AddressText.split(String(text), defaultPort: kind.defaultPort) else { return nil }
+        return AddressText.isHost(host) && port > 0 ? (host, port) : nil
     }
 
     private static let malformed = SettingError(
-        "is not a proxy's URL (http://USER:PASSWORD@HOST:PORT, with / ? # @ : % and spaces in user and password percent-encoded)")
+        "is not a proxy's URL (http://USER:PASSWORD@HOST:PORT or socks5://…, with / ? # @ : % and spaces in user and password percent-encoded)")
 
-    private static func check(scheme: String) throws(SettingError) {
-        if scheme == "http" { return }
+    private static func kind(ofScheme scheme: String) throws(SettingError) -> Kind {
+        if let kind = Kind(rawValue: scheme) { return kind }
+        // With either scheme, the proxy resolves the server's name.
+        if scheme == "socks5h" { return .socks5 }
         if scheme == "https" {
             throw SettingError("is an https URL, but TLS to the proxy is not supported; use http://HOST:PORT (TLS to the server still works)")
         }
-        if scheme.hasPrefix("socks") { throw SettingError("is a SOCKS proxy, but only HTTP proxies are supported (http://HOST:PORT)") }
+        if scheme.hasPrefix("socks") { throw SettingError("is a SOCKS proxy, but only SOCKS5 is supported (socks5://HOST:PORT)") }
         throw malformed
     }
 
-    private static func credentials(_ text: Substring) throws(SettingError) -> Credentials? {
+    private static func credentials(_ text: Substring, for kind: Kind) throws(SettingError) -> Credentials? {
         if text.isEmpty { return nil }
         let parts = text.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
         let user = try decoded(parts[0])
-        if user.contains(":") { throw SettingError("has a user with a colon, which Basic credentials can't have") }
-        return Credentials(user: user, password: parts.count == 2 ? try decoded(parts[1]) : "")
+        let password = parts.count == 2 ? try decoded(parts[1]) : ""
+        if kind == .http, user.contains(":") { throw SettingError("has a user with a colon, which Basic credentials can't have") }
+        if kind == .socks5, max(user.utf8.count, password.utf8.count) > socksFieldBytesMax {
+            throw SettingError("has a user or password of more than \(socksFieldBytesMax) bytes, which SOCKS5 can't carry")
+        }
+        return Credentials(user: user, password: password)
     }
 
     private static func decoded(_ text: Substring) throws(SettingError) -> String {
@@ -93,7 +117,7 @@ public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, Custom
     /// The whole URL, with the password.
     var urlText: String {
         let shown = credentials.map { "\(PercentText.encode($0.user)):\(PercentText.encode($0.password))@" } ?? ""
-        return "http://\(shown)\(authority)"
+        return "\(kind.rawValue)://\(shown)\(authority)"
     }
 
     public var description: String { authority }
@@ -144,8 +168,9 @@ public struct ProxyConfig: Equatable, Sendable {
         Setting(
             "proxy_url", \.setting, isSecret: true,
             """
-            Reach the server through this HTTP CONNECT proxy: http://USER:PASSWORD@HOST:PORT (credentials are optional). none \
-            disables the proxy. By default, HTTPS_PROXY (HTTP_PROXY for an http server) and NO_PROXY apply. Other local users can \
+            Reach the server through this proxy: http://USER:PASSWORD@HOST:PORT for HTTP CONNECT, or socks5://USER:PASSWORD@HOST:PORT \
+            (credentials are optional). none disables the proxy. \
+            By default, HTTPS_PROXY (HTTP_PROXY for an http server) and NO_PROXY apply. Other local users can \
             see flags, so prefer the configuration file or proxy_url_file.
             """),
         Setting(

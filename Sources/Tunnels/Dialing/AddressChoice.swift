@@ -9,7 +9,7 @@ package enum AddressChoice {
     case first(SocketAddress)
     /// For a session: see `NodeChoice.nearest`.
     case nearest(home: SocketAddress? = nil, except: [SocketAddress] = [])
-    /// For a client of a server: like `any`, but an address that has failed TLS is demoted.
+    /// For a client of a server, and for a proxy: like `any`, but an address that has failed TLS or CONNECT is demoted.
     case lastGood
 
     func applied(to addresses: [Destination]) -> [Destination] {

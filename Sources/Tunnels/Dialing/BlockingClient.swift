@@ -76,7 +76,7 @@ package struct BlockingClient {
         let resolver = Resolver(loop)
         let direct = Dialer(loop: loop, resolver: resolver, host: server.host, port: server.port)
         let dialer = proxy.map { Dialer(loop: loop, resolver: resolver, host: $0.proxy.host, port: $0.proxy.port) } ?? direct
-        let tunnel = proxy.map { ProxyTunnel(proxy: $0, target: direct.target) }
+        let tunnel = proxy.map { ProxyTunnel(proxy: $0, to: server) }
         let target = tls.map { TLSTarget(engine: TLSEngine(loop), context: $0, name: $0.serverName(for: server.host)) }
         let end = time.map { SystemClock.now + $0 } ?? deadline
         var tried: [SocketAddress] = []

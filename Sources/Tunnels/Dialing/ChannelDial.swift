@@ -57,8 +57,8 @@ package final class ChannelDial {
     ) {
         loop = dialer.loop
         self.dialer = dialer
-        // A proxy chooses the node itself.
-        self.choice = tunnel == nil ? choice : .any
+        // A proxy chooses the node itself, so only its own addresses are left to choose from.
+        self.choice = tunnel == nil ? choice : .lastGood
         self.tunnel = tunnel
         self.tls = tls
         self.prepare = prepare
@@ -123,15 +123,17 @@ package final class ChannelDial {
 
     private func ask(_ tunnel: ProxyTunnel, over stream: Stream) {
         let time = timeout == .zero ? Self.handshakeMax : timeLeft(timeout)
+        let began = loop.now
         connect = ConnectClient(loop, over: stream, request: tunnel.request, timeout: time) { [self] result in
             connect = nil
             switch result {
             case .failure(let failure):
-                let status: Int? = if case .refused(let code, _) = failure { code } else { nil }
-                tunnel.logins?.note(status: status, from: tunnel.proxy.proxy, now: loop.now)
+                tunnel.logins?.note(failure.rejectsCredentials ? .rejected : .unknown, from: tunnel.proxy.proxy, now: loop.now)
+                if let peer, failure.isOutage { noteHandshake(with: peer, since: began, succeeded: false) }
                 finish(.failure(tunnel.error(failure)))
             case .success(let early):
-                tunnel.logins?.note(status: 200, from: tunnel.proxy.proxy, now: loop.now)
+                tunnel.logins?.note(.accepted, from: tunnel.proxy.proxy, now: loop.now)
+                if let peer { noteHandshake(with: peer, since: began, succeeded: true) }
                 self.early = early
                 secure(stream)
             }
@@ -153,7 +155,8 @@ package final class ChannelDial {
             start = nil
             // Certificates are a connection's first large packets.
             if channel == nil, loop.now - began >= Self.stallTime { dialer.tuning?.suspectSmallMTU() }
-            if let peer { noteHandshake(with: peer, since: began, succeeded: channel != nil) }
+            // TLS says nothing about a proxy's address.
+            if let peer, tunnel == nil { noteHandshake(with: peer, since: began, succeeded: channel != nil) }
             if let channel { finish(.success(channel)) } else { finish(.failure(.insecure(failure))) }
         }
         start?.offersHTTP2 = tls.offersHTTP2

@@ -179,7 +179,7 @@ package final class ServerConnector {
     /// The dialer of a new connection, and what is asked of the proxy when it leads to one.
     fileprivate func way() throws(ConfigError) -> (Dialer, ProxyTunnel?) {
         guard let proxy = try route.proxy() else { return (dialer, nil) }
-        var tunnel = ProxyTunnel(proxy: proxy, target: dialer.target)
+        var tunnel = ProxyTunnel(proxy: proxy, to: url)
         tunnel.logins = route.logins
         if let proxyDialer, proxyDialer.target == proxy.proxy.authority { return (proxyDialer, tunnel) }
         let made = Dialer(loop: loop, resolver: resolver, host: proxy.proxy.host, port: proxy.proxy.port)

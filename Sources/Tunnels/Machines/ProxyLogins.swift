@@ -14,6 +14,14 @@ final class ProxyLogins {
         case withhold
     }
 
+    /// What became of a request for a tunnel.
+    enum Outcome {
+        case accepted
+        case rejected
+        /// It failed for another reason than its credentials.
+        case unknown
+    }
+
     private enum State {
         case untried
         case onTrial(until: Instant)
@@ -49,16 +57,15 @@ final class ProxyLogins {
         }
     }
 
-    /// `status`: of the answer to CONNECT; nil if there was none.
-    func note(status: Int?, from proxy: OutboundProxy, now: Instant) {
+    func note(_ outcome: Outcome, from proxy: OutboundProxy, now: Instant) {
         let index = place(of: proxy)
         // Connections that began together count as one rejection.
         if case .rejected = logins[index].state { return }
-        if status == 407 {
+        if outcome == .rejected {
             let pause = Self.pauses[min(logins[index].rejections, Self.pauses.count - 1)]
             logins[index].state = .rejected(until: now + pause)
             logins[index].rejections += 1
-        } else if status == 200 {
+        } else if outcome == .accepted {
             logins[index].state = .accepted
             logins[index].rejections = 0
         } else if case .onTrial = logins[index].state {

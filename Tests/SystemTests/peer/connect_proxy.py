@@ -6,6 +6,10 @@ import base64
 
 
 class ConnectProxy:
+    SCHEME = "http"
+    OPENED = b"HTTP/1.1 200 Connection established\r\nVia: 1.1 test\r\n\r\n"
+    UNREACHABLE = b"HTTP/1.1 502 Bad Gateway\r\n\r\n"
+
     def __init__(self, credentials=None, answers=()):
         self.credentials = credentials          # "user:password", or None: anybody may
         self.answers = list(answers)            # bytes (or None: silence) for the next requests, instead of a tunnel
@@ -15,8 +19,8 @@ class ConnectProxy:
         self.behind = b""                       # sent in one piece with the head of 200
         self.open = set()
 
-    async def start(self, host="127.0.0.1"):
-        self.server = await asyncio.start_server(self._serve, host, 0)
+    async def start(self, host="127.0.0.1", port=0):
+        self.server = await asyncio.start_server(self._serve, host, port)
         self.address = self.server.sockets[0].getsockname()[:2]
         self.port = self.address[1]
         return self
@@ -32,7 +36,7 @@ class ConnectProxy:
 
     def url(self, credentials=""):
         host = f"[{self.address[0]}]" if ":" in self.address[0] else self.address[0]
-        return f"http://{credentials + '@' if credentials else ''}{host}:{self.port}"
+        return f"{self.SCHEME}://{credentials + '@' if credentials else ''}{host}:{self.port}"
 
     async def _serve(self, reader, writer):
         self.open.add(writer)
@@ -69,11 +73,11 @@ class ConnectProxy:
         try:
             far_reader, far_writer = await asyncio.open_connection("127.0.0.1", int(target.rpartition(":")[2]))
         except OSError:
-            writer.write(b"HTTP/1.1 502 Bad Gateway\r\n\r\n")
+            writer.write(self.UNREACHABLE)
             return
         self.open.add(far_writer)
         self.tunnels.append(target)
-        writer.write(b"HTTP/1.1 200 Connection established\r\nVia: 1.1 test\r\n\r\n" + self.behind)
+        writer.write(self.OPENED + self.behind)
         try:
             await asyncio.gather(self._pump(reader, far_writer), self._pump(far_reader, writer))
         finally:

@@ -16,8 +16,8 @@ NO_ENVIRONMENT = {name: "" for word in ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
 def connect_proxy(peers):
     proxies = []
 
-    def make(host="127.0.0.1", **options):
-        proxy = peers.call(ConnectProxy(**options).start(host))
+    def make(host="127.0.0.1", port=0, kind=ConnectProxy, **options):
+        proxy = peers.call(kind(**options).start(host, port))
         proxies.append(proxy)
         return proxy
     yield make
