@@ -80,6 +80,26 @@ private func plan(_ choice: NodeChoice, _ names: String, home: Character? = nil,
         #expect(plan(choice, "abc") == "abc")
     }
 
+    @Test func aSuspectRacesAsBeforeAndHasOneShortHandshake() {
+        var choice = NodeChoice()
+        func limit(_ name: Character, roundTrip: Int = 0) -> Duration? {
+            choice.handshakeLimit(at: address(name), roundTrip: .milliseconds(roundTrip), now: start)
+        }
+        choice.suspect(address("a"), now: start)
+        #expect(plan(choice, "abc") == "abc")
+        #expect(limit("a") == .seconds(2))
+        #expect(limit("a", roundTrip: 800) == .milliseconds(5_200))
+        #expect(limit("b") == nil)
+        choice.acquit(address("a"))
+        #expect(limit("a") == nil)
+
+        // Other listeners notice the silence after the first one has tried the node.
+        choice.demote(address("a"), for: .failed, now: start)
+        choice.suspect(address("a"), now: start)
+        #expect(plan(choice, "abc") == "bc...a")
+        #expect(limit("a") == nil)
+    }
+
     @Test func clientsDoNotRace() {
         var choice = NodeChoice()
         choice.demote(address("a"), for: .failed, now: start)

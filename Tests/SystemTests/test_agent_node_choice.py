@@ -76,6 +76,39 @@ def test_agents_leave_a_hung_node_for_a_distant_one(world):
         far.wait_for("early", early)
 
 
+def forget_busy_tunnel(site):
+    """After a request, the agent pings often, so it soon notices the silence."""
+    request(site.node.proxy, host="web.example.com", timeout=DEADLINE)
+    site.forget_connections()
+
+
+@abilities.SOCKET_FILTERS.needed
+def test_a_forgotten_connection_is_no_reason_to_leave_the_nearest_node(world):
+    near, far = world.add(1, 300)
+    world.dns(far, near, ipv6=False)
+    agent = world.agent("web", keep_alive="15s")
+    forget_busy_tunnel(near)
+    wait_until(lambda: len(addresses(agent)) >= 2, DEADLINE, agent.tail)
+    # On an overloaded machine, the node may really be too slow.
+    assert addresses(agent)[1] == near.ipv4 or "took too long" in agent.log
+
+
+@abilities.SOCKET_FILTERS.needed
+@pytest.mark.parametrize(
+    ("round_trip", "delay", "ipv6", "failures"),
+    [(1, 4, True, 1), (1, 4, False, 0), pytest.param(800, 2, True, 0, marks=pytest.mark.soak)],
+    ids=["two addresses", "one address", "800 ms away"],
+)
+def test_a_silent_node_that_is_only_slow_gets_its_agents_back(world, round_trip, delay, ipv6, failures):
+    (site,) = world.add(round_trip)
+    world.dns(site, ipv6=ipv6)
+    agent = world.agent("web", keep_alive="15s")
+    site.delay = delay
+    forget_busy_tunnel(site)
+    wait_until(lambda: len(addresses(agent)) >= 2, DEADLINE, agent.tail)
+    assert len(agent.logged("connect failed")) == failures
+
+
 def test_agents_and_clients_leave_an_address_that_another_site_has_taken(world, real_agent):
     near, far = world.add(1, 400)
     world.dns(near, far, ipv6=False)

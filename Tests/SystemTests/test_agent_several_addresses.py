@@ -8,6 +8,7 @@ import abilities
 from peer.http1 import request, wait_until
 from programs import SLOW, metric
 from support.confinement import with_hosts
+from support.own_faults import frozen
 from support.udp import own_network  # noqa: F401
 
 pytestmark = abilities.NAMESPACES.needed
@@ -33,6 +34,17 @@ def test_a_refusal_counts_only_if_no_other_address_admits(new_node, start):
     agent = start(["web"])
     assert agent.wait_log("^connected$")["addr"] == "127.0.0.2:8001"
     assert not agent.logged("connect failed")
+
+
+def test_without_tls_an_agent_leaves_a_silent_node_at_once(new_node, start):
+    nodes = {f"{host}:8001": new_node(workers=1, ports=PORTS, host=host) for host in ("127.0.0.1", "127.0.0.2")}
+    agent = start(["web"], keep_alive="15s", timeout="10m")
+    first = agent.wait_log("^connected$")["addr"]
+    # After a request, the agent pings often.
+    request(nodes[first].proxy, host="web.example.com")
+    mark = agent.mark()
+    with frozen(nodes[first].processes()):
+        assert agent.wait_log("^connected$", timeout=60, after=mark)["addr"] != first
 
 
 def test_data_connections_go_to_their_sessions_node(new_node, start):

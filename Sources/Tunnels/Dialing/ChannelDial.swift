@@ -149,8 +149,9 @@ package final class ChannelDial {
             return
         }
         let began = loop.now
+        let limit = min(dialer.handshakeLimit(at: peer, over: stream, for: choice) ?? Self.handshakeMax, Self.handshakeMax)
         start = TLSStart(
-            tls.engine, over: stream, context: tls.context.latest(), name: tls.name, limit: timeLeft(Self.handshakeMax)
+            tls.engine, over: stream, context: tls.context.latest(), name: tls.name, limit: timeLeft(limit)
         ) { [self] channel, failure in
             start = nil
             // Certificates are a connection's first large packets.
@@ -164,6 +165,7 @@ package final class ChannelDial {
     }
 
     private func noteHandshake(with peer: SocketAddress, since began: Instant, succeeded: Bool) {
+        dialer.learn(for: choice) { $0.acquit(peer) }
         guard succeeded else { return dialer.learn(for: choice) { $0.demote(peer, for: .failed, now: loop.now) } }
         // A session's address has worked only when the node has accepted the session.
         if case .lastGood = choice { dialer.learn(for: choice) { $0.worked(peer, since: began) } }

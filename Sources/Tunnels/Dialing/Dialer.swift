@@ -221,6 +221,12 @@ package final class Dialer {
         }
     }
 
+    /// See `NodeChoice.handshakeLimit`. It applies only to sessions that have another address to go to.
+    func handshakeLimit(at peer: SocketAddress?, over stream: Stream, for choice: AddressChoice) -> Duration? {
+        guard case .nearest = choice, listed.count > 1, let peer else { return nil }
+        return sessions.handshakeLimit(at: peer, roundTrip: stream.sendState?.roundTrip ?? .zero, now: loop.now)
+    }
+
     /// Updates what dials with that choice know.
     func learn(for choice: AddressChoice, _ update: (inout NodeChoice) -> Void) {
         switch choice {

@@ -210,6 +210,9 @@ package final class ServerConnector {
     /// Sessions prefer the name's other addresses for a while.
     func demote(_ address: SocketAddress, for fault: NodeChoice.Fault) { dialer.sessions.demote(address, for: fault, now: loop.now) }
 
+    /// A session at that address has fallen silent. See `NodeChoice.suspect`.
+    func suspect(_ address: SocketAddress) { dialer.sessions.suspect(address, now: loop.now) }
+
     /// Ends a demotion from before `start`.
     func trust(_ address: SocketAddress, since start: Instant) { dialer.sessions.worked(address, since: start) }
 

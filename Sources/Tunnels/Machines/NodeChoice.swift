@@ -2,6 +2,7 @@
 //
 // A TCP handshake shows how near a node is, but not whether it works: the kernel of a hung node still accepts connections.
 // So an address that failed after its handshake is demoted, and starts well after the others.
+// Silence alone proves no failure, because this machine's own router may have forgotten the connection.
 
 internal import PikoBase
 internal import PikoReactor
@@ -52,7 +53,7 @@ struct NodeChoice {
         case refused
         /// The peer accepted TCP, and then failed TLS or gave no answer.
         case failed
-        /// An established session fell silent. The cause may be this machine's own network.
+        /// An established session fell silent, and no TLS handshake can test its node. The cause may be this machine's own network.
         case silent
     }
 
@@ -67,10 +68,14 @@ struct NodeChoice {
     static let headStart = Duration.milliseconds(1_500)
     /// How long other listeners use the winner of a race.
     static let winnerTime = Duration.seconds(5)
+    /// A suspect has this long for TLS, and four round trips more.
+    private static let suspectTime = Duration.seconds(2)
     private static let demotionsMax = 4 * DialMachine.addressesMax
 
     /// Oldest first.
     private var demotions: [Demotion] = []
+    /// The addresses whose sessions fell silent, and when. Oldest first.
+    private var suspects: [(address: SocketAddress, time: Instant)] = []
     private var winner: SocketAddress?
     private var wonAt = Instant(nanoseconds: 0)
     /// Its family goes first, so that broken IPv6 delays only the first connection.
@@ -124,7 +129,25 @@ struct NodeChoice {
         demotions.contains { $0.address == address && now - $0.time < Self.demotionTime }
     }
 
+    /// How long TLS may take at an address that has won a race. Nil: as long as usual.
+    func handshakeLimit(at address: SocketAddress, roundTrip: Duration, now: Instant) -> Duration? {
+        let isSuspect = suspects.contains { $0.address == address && now - $0.time < Self.demotionTime }
+        // A demoted address has won because no other answers, so leaving it gains nothing.
+        guard isSuspect, !isDemoted(address, now: now) else { return nil }
+        return Self.suspectTime + roundTrip * 4
+    }
+
     // MARK: Events
+
+    /// A session has fallen silent. Its address races as before, but its next TLS handshake must soon show that the node is alive.
+    mutating func suspect(_ address: SocketAddress, now: Instant) {
+        acquit(address)
+        if suspects.count == Self.demotionsMax { suspects.removeFirst() }
+        suspects.append((address, now))
+    }
+
+    /// The node has answered, or its one short handshake is over.
+    mutating func acquit(_ address: SocketAddress) { suspects.removeAll { $0.address == address } }
 
     /// A dial with that plan has chosen the address.
     mutating func won(_ address: SocketAddress, in plan: DialPlan, now: Instant) {
@@ -142,18 +165,21 @@ struct NodeChoice {
     /// The address has served an attempt that began at `start`. A later fault still counts.
     mutating func worked(_ address: SocketAddress, since start: Instant) {
         lastGood = address
+        suspects.removeAll { $0.address == address && $0.time <= start }
         demotions = demotions.filter { $0.address != address || $0.time > start }
     }
 
     /// No address answers so far. This machine's network is probably down, which also explains silent sessions.
     mutating func stalled() {
         winner = nil
+        suspects = []
         demotions = demotions.filter { $0.fault != .silent }
     }
 
     /// A dial has reached no address, so none is worse than the others.
     mutating func reachedNobody() {
         winner = nil
+        suspects = []
         demotions = []
     }
 }

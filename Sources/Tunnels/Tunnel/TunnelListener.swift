@@ -90,6 +90,8 @@ package final class TunnelListener {
     private var isWayOutdated = false
     /// The connector that made the current session.
     private var sessionConnector: ServerConnector?
+    /// Whether that session's TLS ends at its node, so that a handshake shows whether the node is alive.
+    private var hasNodeTLS = false
     /// The address that the next attempt prefers, because it replaces a healthy session there.
     private var home: SocketAddress?
     private var attemptBegan = Instant.never
@@ -218,15 +220,15 @@ package final class TunnelListener {
             $0.field("addr", sessionServer)
         }
         leaveServer()
-        demoteSilentNode()
+        suspectSilentNode()
         isDoubted = true
         send(.peerWentAway)
     }
 
-    private func demoteSilentNode() {
+    private func suspectSilentNode() {
         home = nil
         guard let way, !isWayOutdated else { return }
-        sessionConnector?.demote(way.peer, for: .silent)
+        if hasNodeTLS { sessionConnector?.suspect(way.peer) } else { sessionConnector?.demote(way.peer, for: .silent) }
     }
 
     /// The server has answered, or sent anything else.
@@ -263,7 +265,7 @@ package final class TunnelListener {
         absent = session
         current = nil
         retire(session, closingOldest: machine.countRetired())
-        if !isDoubted { demoteSilentNode() }
+        if !isDoubted { suspectSilentNode() }
         lostSession(reason: Self.noAnswer)
         return true
     }
@@ -276,7 +278,7 @@ package final class TunnelListener {
         if session === absent { absent = nil }
         if session === current {
             current = nil
-            if failure == .keepAliveTimeout, !isDoubted { demoteSilentNode() }
+            if failure == .keepAliveTimeout, !isDoubted { suspectSilentNode() }
             lostSession(reason: failure == .keepAliveTimeout ? Self.noAnswer : Self.text(error))
         } else if let index = retired.firstIndex(where: { $0 === session }) {
             retired.remove(at: index)
@@ -354,6 +356,7 @@ package final class TunnelListener {
         if let error = claims?.take(connection.upgraded, server: connector.url) { return reject(error) }
         if let peer = connection.peer { connection.server.trust(peer, since: attemptBegan) }
         sessionConnector = connection.server
+        hasNodeTLS = connection.server.url.isSecure && !connection.upgraded.wasRewritten
         home = nil
         nodeTag = connection.upgraded.nodeTag
         if way != nil, current == nil || isDoubted { recovered() }

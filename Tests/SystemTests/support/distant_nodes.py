@@ -8,9 +8,11 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 
 import pytest
 
+import abilities
 import namespaces
 from clusters import status, wait_all_active
 from peer.http1 import wait_until
@@ -37,6 +39,9 @@ class Site:
     def __init__(self, node, number):
         self.node = node
         self.target = node.upstream
+        # For how many seconds a new connection waits, as at a busy node.
+        self.delay = 0
+        self.sockets = []
         self.ipv4, self.ipv6 = f"10.78.{number}.1", f"2001:db8:{number}::1"
 
     def listen(self, stack):
@@ -51,11 +56,19 @@ class Site:
                 threading.Thread(target=self.serve, args=[listening.accept()[0]], daemon=True).start()
 
     def serve(self, client):
+        time.sleep(self.delay)
         with contextlib.suppress(OSError), client, socket.create_connection(tuple(self.target)) as node:
+            self.sockets += [client, node]
             back = threading.Thread(target=carry, args=[node, client], daemon=True)
             back.start()
             carry(client, node)
             back.join()
+
+    def forget_connections(self):
+        """As a router does when it restarts. Neither end is told, and new connections work."""
+        for connection in self.sockets:
+            with contextlib.suppress(OSError):
+                abilities.drop_incoming(connection)
 
     @property
     def endpoints(self):
