@@ -64,13 +64,14 @@ package final class TunnelContext {
         }
     }
 
-    /// Logs when a probe finds that TCP streams to this server need `mux`, and when packets get smaller.
+    /// Logs when a probe finds that streams to this server need `mux`, and when packets get smaller.
     package func logObstacles(of connector: ServerConnector) {
         connector.tuning.segmentsShrank = { [logger, server = connector.target] in
             logger.info(.client, "using smaller packets, in case the path has a small MTU") { $0.field("addr", server) }
         }
-        connector.foundObstacle = { [logger, server = connector.target] reason in
-            logger.info(.client, "using the mux transport for TCP") {
+        connector.foundObstacle = { [logger, server = connector.target] test, reason in
+            let text: StaticString = test == .halfClose ? "using the mux transport for TCP" : "using the mux transport"
+            logger.info(.client, text) {
                 $0.field("addr", server)
                 $0.field("reason", reason)
             }

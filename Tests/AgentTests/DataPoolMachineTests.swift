@@ -186,6 +186,20 @@ import PikoWire
         #expect(pool.machine.nextDeadline - pool.now < .milliseconds(1_200), "and what fails then is the first failure")
     }
 
+    @Test func connectionsThatCloseEarlyAreFailures() {
+        var pool = Pool()
+        pool.handle(.missed)
+        for seconds in [1, 2, 4, 8] {
+            #expect(pool.handle(.closedEarly) == 0)
+            #expect(pool.machine.nextDeadline - pool.now >= .seconds(seconds))
+            pool.now = pool.machine.nextDeadline
+            #expect(pool.handle(.tick) == 1)
+        }
+        #expect(pool.handle(.taken) == 1, "a connection that is used ends the doubt")
+        pool.handle(.closedEarly)
+        #expect(pool.machine.nextDeadline - pool.now < .milliseconds(1_200))
+    }
+
     @Test func nothingAfterStop() {
         var pool = Pool()
         pool.handle(.missed)

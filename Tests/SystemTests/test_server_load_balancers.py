@@ -26,7 +26,8 @@ def transport() -> str:
 
 class Balancer:
     """A relay. "http" respells a field of the request; "no-half-close" closes both directions together; "clear" does neither.
-    "websocket-only" refuses every other upgrade, as Envoy does. "no-upgrades" removes the Upgrade header."""
+    "websocket-only" refuses every other upgrade, as Envoy does. "no-upgrades" removes the Upgrade header.
+    "closes-raw" and "swallows-raw" pass the 101 of every other upgrade, but no data. "older-node" knows no echo probe."""
 
     def __init__(self, target: tuple[str, int], kind: str) -> None:
         self.target, self.kind = target, kind
@@ -49,11 +50,16 @@ class Balancer:
             self.heads.append(head)
             if self.kind == "websocket-only" and b"\r\nUpgrade: websocket\r\n" not in head:
                 return writer.write(response(403, "Forbidden"))
+            if self.kind == "older-node" and b"piko-echo/1" in head:
+                return writer.write(response(400, "Bad Request", body=b'{"error":"bad upgrade"}'))
             if self.kind == "no-upgrades":
                 head = head.replace(b"Upgrade: websocket\r\n", b"")
             from_server, to_server = await asyncio.open_connection(*self.target)
             with contextlib.closing(to_server):
                 to_server.write(head.replace(b"Host:", b"host:") if self.kind == "http" else head)
+                if self.kind.endswith("-raw") and b"\r\nUpgrade: websocket\r\n" not in head:
+                    writer.write(await from_server.readuntil(b"\r\n\r\n"))
+                    return await reader.read() if self.kind == "swallows-raw" else None
                 copies = [asyncio.create_task(self.copy(*pair)) for pair in ((reader, to_server), (from_server, writer))]
                 await asyncio.wait(copies, return_when=asyncio.ALL_COMPLETED if self.kind == "clear" else asyncio.FIRST_COMPLETED)
                 for copy in copies:
@@ -115,15 +121,50 @@ def test_tcp_agent(node, balancer, service, real_agent, real_forward, endpoint, 
     assert not agent.logged(level="warn")
 
 
-@pytest.mark.parametrize("kind, setting, expected", [("http", "auto", "mux"), ("http", "direct", "direct"), ("no-half-close", "auto", "direct")])
+@pytest.mark.parametrize("kind, setting, expected", [
+    ("http", "auto", "mux"), ("http", "direct", "direct"), ("no-half-close", "auto", "direct"), ("older-node", "auto", "direct")])
 def test_http_agent(node, balancer, service, real_agent, endpoint, host, kind: str, setting: str, expected: str) -> None:
     front = balancer(node.upstream, kind)
     agent = real_agent(front.address, "http", endpoint, service().port, "--connect.transport", setting)
-    assert agent.logged("^connected$", transport=expected)
+    assert agent.logged("^connected$", transport=expected) and len(front.heads) == 1
     assert request(node.proxy, "POST", host=host, body=bytes(300_000)).status == 200
     if expected == "direct":
         wait_until(lambda: front.count("piko-direct/1"), 10 * SLOW, "a data connection")
-    assert front.count("piko-probe/1") == 0
+    assert (front.count("piko-probe/1"), front.count("piko-echo/1")) == (0, (setting, expected) == ("auto", "direct"))
+
+
+@pytest.mark.parametrize("kind", ["closes-raw", "swallows-raw", "websocket-only"])
+def test_http_agent_on_a_path_that_carries_only_websockets(node, balancer, service, real_agent, endpoint, host, kind: str) -> None:
+    front = balancer(node.upstream, kind)
+    agent = real_agent(front.address, "http", endpoint, service().port)
+
+    def uploads() -> bool:
+        return request(node.proxy, "POST", host=host, body=bytes(300_000), timeout=20 * SLOW).status == 200
+
+    assert uploads() and uploads()
+    assert "proxy" in agent.wait_log("^using the mux transport$")["reason"]
+    assert uploads() and uploads()
+    assert (front.count("piko-echo/1"), front.count("piko-direct/1")) == (1, 0)
+    assert not agent.logged(level="warn")
+
+
+def test_data_connections_that_close_unused_are_retried_slowly(node, balancer, service, real_agent, endpoint, host) -> None:
+    front = balancer(node.upstream, "closes-raw")
+    agent = real_agent(front.address, "http", endpoint, service().port, "--connect.transport", "direct")
+    assert request(node.proxy, host=host).status == 200
+    assert "closed unused" in agent.wait_log("no direct connection")["err"]
+    assert front.count("piko-direct/1") < 10
+
+
+def test_echo_on_the_wire(node) -> None:
+    with Connection(node.upstream) as client:
+        client.send(b"GET /piko/v1/data/_probe HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: piko-echo/1\r\n\r\n")
+        assert b"\r\nUpgrade: piko-echo/1\r\n" in client.read_until(b"\r\n\r\n")
+        for piece in b"a" * 30, b"bc":
+            client.send(piece)
+            assert client.read_exactly(len(piece)) == piece
+        client.send(b"d")
+        assert client.ends()
 
 
 @pytest.mark.parametrize("kind", ["clear", "http", "no-half-close", "websocket-only"])

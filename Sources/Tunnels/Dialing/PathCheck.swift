@@ -1,9 +1,18 @@
 // Finds out whether unframed connections work on the path to a server. See "Checking the path" in docs/dev/protocol-direct.md.
 
 internal import PikoBase
+internal import PikoMemory
 internal import PikoReactor
 internal import PikoTransport
 internal import PikoWire
+
+/// What a probe tests.
+enum PathTest {
+    /// TCP streams need the path to carry a half-close.
+    case halfClose
+    /// Other listeners only need it to carry bytes that are no WebSocket frames.
+    case echo
+}
 
 /// What a probe found.
 enum PathVerdict {
@@ -12,11 +21,17 @@ enum PathVerdict {
     case refused
     case httpProxy
     case noHalfClose
+    case noEcho
 
     /// The verdict after a probe got no 101. Nil if the failure says nothing about the path.
-    init?(refusal: ConnectError) {
+    init?(refusal: ConnectError, of test: PathTest = .halfClose) {
         guard let status = refusal.status else { return nil }
         let mayPassLater = [408, 429, 500, 502, 503, 504].contains(status)
+        if test == .echo, !refusal.isForeign, !mayPassLater {
+            // A balancer has chosen an older node, which takes data connections without this probe.
+            self = .clear
+            return
+        }
         // The original Piko takes the probe for a client of an endpoint without agents.
         guard !mayPassLater || refusal.description.hasSuffix("no available upstreams") else { return nil }
         self = .refused
@@ -29,29 +44,35 @@ enum PathVerdict {
         case .refused: "the server, or a proxy in front of it, refused the probe for the direct transport"
         case .httpProxy: "an HTTP proxy or load balancer is in front of the server"
         case .noHalfClose: "a proxy or load balancer on the path drops half-closed connections"
+        case .noEcho: "a proxy or firewall on the path carries only WebSockets"
         }
     }
 }
 
-/// The probes of one connector, and their latest verdict.
+/// One connector's probes of one kind, and their latest verdict.
 final class PathCheck: ChannelDelegate {
     /// A verdict that is older is still used, while a new probe runs.
     private static let verdictLife: Duration = .seconds(600)
     private static let upgradeTimeMax: Duration = .seconds(10)
-    /// How long the server's reply to the half-close may take.
+    /// How long the server's reply may take.
     private static let replyTimeMax: Duration = .seconds(5)
+    /// Like a stream's preamble, it is no valid WebSocket frame.
+    private static let echoText = Array("PIKO echo".utf8)
 
     private(set) var verdict: PathVerdict?
     /// Why the last probe brought no verdict.
     private(set) var failure: ConnectError?
     private unowned let connector: ServerConnector
+    private let test: PathTest
+    private var echoed: [UInt8] = []
     private var judgedAt: Instant?
     private var attempt: ConnectAttempt?
     private var channel: Channel?
     private var timer: CallbackTimer?
     private var waiting: [ObjectIdentifier: () -> Void] = [:]
 
-    init(_ connector: ServerConnector) {
+    init(_ connector: ServerConnector, test: PathTest) {
+        self.test = test
         self.connector = connector
         super.init()
     }
@@ -63,7 +84,8 @@ final class PathCheck: ChannelDelegate {
         // A balancer may route by the path. The endpoint's name is left out, because the original Piko would connect to its service.
         let folder: String = String(target.path.reversed().drop { $0 != "/" }.reversed())
         var probe: ConnectTarget = ConnectTarget(folder + "_probe")
-        probe.raw = Direct.probeProtocol
+        probe.raw = test == .echo ? Direct.echoProtocol : Direct.probeProtocol
+        probe.addresses = target.addresses
         probe.offersWebSocket = false
         probe.showsToken = target.showsToken
         probe.hasDigest = true
@@ -71,6 +93,9 @@ final class PathCheck: ChannelDelegate {
         probe.timeMax = Self.upgradeTimeMax
         attempt = connector.connect(probe) { [self] result in upgraded(result) }
     }
+
+    /// The next connection probes again if the last probe found an obstacle.
+    func doubtObstacle() { if verdict != .clear { judgedAt = nil } }
 
     /// Calls `done` when the running probe ends.
     func wait(_ waiter: AnyObject, done: @escaping () -> Void) { waiting[ObjectIdentifier(waiter)] = done }
@@ -93,25 +118,35 @@ final class PathCheck: ChannelDelegate {
         switch result {
         case .failure(let error):
             failure = error
-            finish(PathVerdict(refusal: error))
+            finish(PathVerdict(refusal: error, of: test))
         case .success(let connection):
             channel = connection.socket
             if connection.upgraded.wasRewritten { return finish(.httpProxy) }
             // The timer keeps the connector alive until the probe ends.
-            timer = CallbackTimer(connector.loop) { [self, connector] in withExtendedLifetime(connector) { finish(.noHalfClose) } }
+            timer = CallbackTimer(connector.loop) { [self, connector] in withExtendedLifetime(connector) { finish(noReply) } }
             timer?.schedule(after: Self.replyTimeMax)
             connection.socket.delegate = self
             connection.socket.resumeReading()
-            connection.socket.finish()
+            guard test == .echo else { return connection.socket.finish() }
+            echoed = []
+            let text = Self.echoText
+            connection.socket.write(text.span)
         }
     }
 
+    private var noReply: PathVerdict { test == .echo ? .noEcho : .noHalfClose }
+
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
-        if channel === self.channel { finish(.clear) }
+        guard channel === self.channel else { return }
+        guard test == .echo else { return finish(.clear) }
+        echoed += [UInt8](copying: bytes.span)
+        // A proxy may answer with a WebSocket's Close frame.
+        guard Self.echoText.starts(with: echoed) else { return finish(.noEcho) }
+        if echoed.count == Self.echoText.count { finish(.clear) }
     }
 
     override func channelEnded(_ channel: Channel) {
-        if channel === self.channel { finish(.noHalfClose) }
+        if channel === self.channel { finish(noReply) }
     }
 
     override func channelFailed(_ channel: Channel, error: ChannelError) { channelEnded(channel) }
@@ -123,7 +158,7 @@ final class PathCheck: ChannelDelegate {
             let isNews: Bool = found != verdict
             verdict = found
             judgedAt = owner.loop.now
-            if isNews, let obstacle = found.obstacle { owner.foundObstacle(obstacle) }
+            if isNews, let obstacle = found.obstacle { owner.foundObstacle(test, obstacle) }
         }
         // A waiter may cancel other waiters.
         for key in Array(waiting.keys) { waiting.removeValue(forKey: key)?() }

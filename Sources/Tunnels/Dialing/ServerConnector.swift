@@ -40,8 +40,8 @@ package struct ConnectTarget {
     package var earlyData: EarlyData?
     /// Whether the server checks that no HTTP proxy has changed the request.
     var hasDigest: Bool = false
-    /// Whether `raw` may be offered only after a probe of the path.
-    var needsClearPath: Bool = false
+    /// The probe that the path must pass before `raw` is offered.
+    var pathTest: PathTest?
     var isProbe: Bool = false
     /// Whether the request has a `ZeroCopyOffer`.
     var offersZeroCopy = false
@@ -61,7 +61,7 @@ package struct ConnectTarget {
         path = "/_piko/v1/tcp/\(endpoint)"
         if transport != .mux { raw = Direct.rawProtocol }
         offersWebSocket = transport != .direct
-        needsClearPath = transport == .auto
+        if transport == .auto { pathTest = .halfClose }
         needsPings = true
     }
 }
@@ -145,13 +145,16 @@ package final class ServerConnector {
     /// Whether the last upgrade succeeded and permitted early data.
     fileprivate var sendsEarlyData: Bool = false
 
-    fileprivate private(set) lazy var path: PathCheck = PathCheck(self)
+    private lazy var halfCloseCheck = PathCheck(self, test: .halfClose)
+    private lazy var echoCheck = PathCheck(self, test: .echo)
     fileprivate private(set) lazy var queue = DialQueue(loop)
     /// Receives the reason when a probe finds that the path needs `mux`.
-    package var foundObstacle: (String) -> Void = { _ in }
+    var foundObstacle: (PathTest, String) -> Void = { _, _ in }
+
+    func check(for test: PathTest) -> PathCheck { test == .echo ? echoCheck : halfCloseCheck }
 
     /// Probes the path now, so that the first connection to `target` need not wait.
-    package func checkPath(for target: ConnectTarget) { if target.needsClearPath { path.refresh(for: target) } }
+    package func checkPath(for target: ConnectTarget) { if let test = target.pathTest { check(for: test).refresh(for: target) } }
 
     /// From now on a connection is kept ready for whoever comes next.
     package func keepReady() {
@@ -167,7 +170,8 @@ package final class ServerConnector {
     package func close() {
         ready?.close()
         ready = nil
-        path.cancel()
+        halfCloseCheck.cancel()
+        echoCheck.cancel()
     }
 
     /// The server's address as configured, for logs.
@@ -292,16 +296,19 @@ package final class ConnectAttempt {
             }
             return
         }
-        guard target.needsClearPath, connector.path.verdict == nil else {
+        guard let path, path.verdict == nil else {
             begin()
             return
         }
-        connector.path.wait(self) { [self] in begin() }
+        path.wait(self) { [self] in begin() }
         run(after: (deadline - connector.loop.now) / 2) { [self] in
-            connector.path.stopWaiting(self, endsProbe: false)
+            path.stopWaiting(self, endsProbe: false)
             begin()
         }
     }
+
+    /// Nil if the target needs no probe.
+    private var path: PathCheck? { target.pathTest.map(connector.check(for:)) }
 
     private func begin() {
         timer = nil
@@ -309,12 +316,12 @@ package final class ConnectAttempt {
             guard let fresh = keeper.freshToken else { return fetchToken(keeper) }
             token = fresh
         }
-        let verdict: PathVerdict? = target.needsClearPath ? connector.path.verdict : .clear
+        let verdict: PathVerdict? = path == nil ? PathVerdict.clear : path?.verdict
         if verdict == nil || verdict?.obstacle != nil {
             guard target.offersWebSocket else {
                 let error: ConnectError =
                     verdict?.obstacle.map { ConnectError(status: nil, description: $0, isObstructed: true) }
-                    ?? connector.path.failure ?? ConnectError(status: nil, description: "timeout")
+                    ?? path?.failure ?? ConnectError(status: nil, description: "timeout")
                 return run(after: .zero) { [self] in finish(.failure(error)) }
             }
             target.raw = nil
@@ -403,7 +410,7 @@ package final class ConnectAttempt {
     package func cancel() {
         completion = nil
         if let turn = turn.take() { connector.queue.cancel(turn) }
-        if target.needsClearPath { connector.path.stopWaiting(self, endsProbe: true) }
+        path?.stopWaiting(self, endsProbe: true)
         dial?.cancel()
         upgrade?.cancel()
         timer = nil

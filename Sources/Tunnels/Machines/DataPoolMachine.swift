@@ -41,6 +41,8 @@ struct DataPoolMachine {
         case openOutdated
         /// A connection ended; whether it waited.
         case closed(wasIdle: Bool)
+        /// A new connection ended before anything could use it. That counts as a failure to open it.
+        case closedEarly
         case tick
         /// The listener takes no new streams.
         case stop
@@ -63,6 +65,8 @@ struct DataPoolMachine {
     private var periodEnd = Instant.never
     /// No attempt before this, after one failed.
     private var blockedUntil: Instant?
+    /// The pauses in a row that `closedEarly` has caused. While there are any, a connection that opens proves nothing.
+    private(set) var earlyCloses = 0
     private var isStopped = false
     /// While this is set, one connection after another is opened, even without demand.
     var lacksReserve = false
@@ -95,6 +99,7 @@ struct DataPoolMachine {
             // A session just came about: what stood in the way is gone.
             self.server = server
             reserveMisses = 0
+            earlyCloses = 0
             backoff.reset()
             blockedUntil = nil
         case .missed:
@@ -114,6 +119,7 @@ struct DataPoolMachine {
         case .taken:
             idle -= 1
             busy += 1
+            earlyCloses = 0
             noteDemand(now)
         case .released:
             busy -= 1
@@ -122,8 +128,10 @@ struct DataPoolMachine {
             reserveMisses = lacksReserve ? reserveMisses + 1 : 0
             opening -= 1
             idle += 1
-            backoff.reset()
-            blockedUntil = nil
+            if earlyCloses == 0 {
+                backoff.reset()
+                blockedUntil = nil
+            }
         case .openOutdated: opening -= 1
         case .openFailed:
             opening -= 1
@@ -131,6 +139,13 @@ struct DataPoolMachine {
             if blockedUntil == nil { blockedUntil = now + backoff.next() }
         case .closed(let wasIdle):
             if wasIdle { idle -= 1 } else { busy -= 1 }
+            earlyCloses = 0
+        case .closedEarly:
+            idle -= 1
+            if blockedUntil == nil {
+                blockedUntil = now + backoff.next()
+                earlyCloses += 1
+            }
         case .tick: tick(now)
         case .stop: isStopped = true
         }

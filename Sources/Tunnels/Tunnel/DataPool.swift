@@ -27,8 +27,10 @@ final class DataPool {
     private var isZeroCopy = false
     /// The unused connections at the session's worker. Other workers send a visitor there if they have none themselves.
     private var atHome: Set<ObjectIdentifier> = []
-    /// The connections of the last session that have carried nothing yet.
-    private var unused: Set<ObjectIdentifier> = []
+    /// The connections of the last session that have carried nothing yet, and when each opened.
+    private var unused: [ObjectIdentifier: Instant] = [:]
+    /// A connection that closes unused within this time counts as a failed dial.
+    private static let shortestLife = Duration.seconds(1)
     /// Set before the first session.
     var budget = IdleBudget()
     /// That of the last session; nil: it had none.
@@ -44,8 +46,8 @@ final class DataPool {
     private var timer: CallbackTimer?
     private var settle: CallbackTimer?
     private var lastWarning: Instant?
-    /// Whether a probe must first show that the path carries a half-close.
-    private var needsClearPath = false
+    /// The probe that the path must pass first.
+    private var pathTest: PathTest?
     /// Whether the listener takes no new streams.
     private(set) var isStopping = false
     /// Whether the server must have heard of that.
@@ -80,8 +82,10 @@ final class DataPool {
     var busyConnections: [DataConnection] { connections.values.filter(\.isBusy) }
 
     /// A session began: what its server grants.
-    func granted(by connection: ServerConnection, needsClearPath: Bool) {
-        self.needsClearPath = needsClearPath
+    func granted(by connection: ServerConnection, pathTest: PathTest?) {
+        self.pathTest = pathTest
+        // Whatever ended the last session may also have cut the probe.
+        if pathTest == .echo { connection.server.check(for: .echo).doubtObstacle() }
         connector = connection.server
         addresses = connection.proxy == nil ? connection.peer.map(AddressChoice.first) ?? .any : .any
         credential = connection.upgraded.credential
@@ -90,7 +94,7 @@ final class DataPool {
         sessionNode = connection.upgraded.nodeMark
         isZeroCopy = service.isZeroCopy && connection.upgraded.permitsZeroCopy
         atHome = []
-        unused = []
+        unused = [:]
         for old in connections.values { old.doubtIfIdle() }
         send(.granted(credential == nil ? nil : connection.upgraded.pool))
     }
@@ -162,17 +166,24 @@ final class DataPool {
         send(.taken)
     }
 
-    func firstUsed(_ connection: DataConnection) { unused.remove(ObjectIdentifier(connection)) }
+    func firstUsed(_ connection: DataConnection) { unused[ObjectIdentifier(connection)] = nil }
 
     func released() { send(.released) }
 
     func ended(_ connection: DataConnection, wasIdle: Bool) {
         connections[ObjectIdentifier(connection)] = nil
         atHome.remove(ObjectIdentifier(connection))
-        unused.remove(ObjectIdentifier(connection))
-        send(.closed(wasIdle: wasIdle))
+        if let openedAt = unused.removeValue(forKey: ObjectIdentifier(connection)), loop.now - openedAt < Self.shortestLife {
+            send(.closedEarly)
+            // A single close may come from a worker that retires.
+            if machine.earlyCloses > 1 { warn(ConnectError(status: nil, description: Self.earlyClose)) }
+        } else {
+            send(.closed(wasIdle: wasIdle))
+        }
         tellIfEmpty()
     }
+
+    private static let earlyClose = "new connections are closed unused; if a proxy carries only WebSockets, set connect.transport to mux"
 
     func preambleRefused() {
         logger.error(.client, "data connection: the server sent an invalid preamble") { $0.field("endpoint-id", endpoint) }
@@ -187,7 +198,8 @@ final class DataPool {
         machine.lacksReserve = isZeroCopy && atHome.isEmpty
         let before = machine.idle + machine.opening
         // The listener's only spare connection may be the one that this event takes away.
-        let own = event == .taken || event == .closed(wasIdle: true) ? before - 1 : before
+        let takesSpare = event == .taken || event == .closed(wasIdle: true) || event == .closedEarly
+        let own = takesSpare ? before - 1 : before
         let total = before + machine.busy
         let count = machine.handle(event, now: loop.now, allowed: min(budget.room(for: level, own: own), budget.connectionsLeft))
         budget.connectionsLeft -= machine.idle + machine.opening + machine.busy - total
@@ -207,7 +219,7 @@ final class DataPool {
         target.showsToken = false
         target.offersZeroCopy = isZeroCopy
         target.addresses = addresses
-        target.needsClearPath = needsClearPath
+        target.pathTest = pathTest
         var key: ObjectIdentifier?
         let (session, number, renewals) = (session, sessionNumber, renewals)
         let attempt = connector.connect(target) { [unowned self] result in
@@ -230,7 +242,7 @@ final class DataPool {
             if let node = data.node, !recentNodes.contains(node) { recentNodes = recentNodes.suffix(Self.recentNodesMax - 1) + [node] }
             connections[ObjectIdentifier(data)] = data
             if session == self.session, connection.upgraded.isHome { atHome.insert(ObjectIdentifier(data)) }
-            if session == self.session { unused.insert(ObjectIdentifier(data)) }
+            if session == self.session { unused[ObjectIdentifier(data)] = loop.now }
             send(.opened)
             data.start()
         case .failure(let error):

@@ -392,14 +392,19 @@ package final class TunnelListener {
         attempts = 0
         refusals = 0
         _ = chooseServer(.took)
-        // Only TCP services need a half-close.
-        let needsClearPath = transport == .auto && service.needsClients && connection.upgraded.answersProbes
-        pool?.granted(by: connection, needsClearPath: needsClearPath)
+        pool?.granted(by: connection, pathTest: pathTest(after: connection.upgraded))
         send(.opened)
         hasTried = true
         report(.certificates(missing: connection.upgraded.certificateDelay == 0 ? .unknown : .hosts([:])))
         if let addresses = claims?.addresses, !addresses.isEmpty { report(.claimed(addresses: addresses)) }
         report(.connected(server: sessionServer, isDirect: isDirect, publicURL: connection.upgraded.publicURL))
+    }
+
+    private func pathTest(after upgraded: Upgraded) -> PathTest? {
+        guard transport == .auto else { return nil }
+        // Only TCP services need a half-close.
+        if service.needsClients { return upgraded.answersProbes ? .halfClose : nil }
+        return upgraded.answersEchoes ? .echo : nil
     }
 
     private func note(_ current: Splicing) {
