@@ -139,8 +139,8 @@ private let exactLimits: ListenerMachine.Limits = {
                 Step(30_002, .opened, .none),
                 Step(50_000, .peerWentAway, .connect),
                 Step(50_001, .failed(.unreachable), .wait(.milliseconds(100))),
-                Step(50_002, .lost, .none),
-                Step(50_101, .timerFired, .connect),
+                Step(50_002, .lost, .wait(.milliseconds(100))),
+                Step(50_102, .timerFired, .connect),
             ]),
         Row(
             name: "a server that seemed to be gone answers before there is another session",
@@ -267,6 +267,7 @@ private let exactLimits: ListenerMachine.Limits = {
                 now += generator.next() % 12_000_000_000
                 var events: [Event] = [
                     .start, .opened, .failed(.unreachable), .failed(.refused(status: 404)), .lost, .peerWentAway, .timerFired,
+                    .failed(.unreachable, isSpare: true), .partnerLeft,
                 ]
                 if machine.retiredCount > 0 { events.append(.retiredEnded) }
                 if generator.next() % 20 == 0 { events = [.stop] }

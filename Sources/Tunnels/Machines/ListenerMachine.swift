@@ -70,7 +70,10 @@ package struct ListenerMachine {
         case start
         /// The attempt made a session, which is the current one from now on.
         case opened
-        case failed(ConnectFailure)
+        /// `isSpare`: the failure may pass by itself, and another tunnel of the listener works meanwhile.
+        case failed(ConnectFailure, isSpare: Bool = false)
+        /// Another tunnel of the listener was lost, or is to be replaced.
+        case partnerLeft
         /// The current session ended.
         case lost
         /// The server asks, on the current session, to go elsewhere.
@@ -157,11 +160,18 @@ package struct ListenerMachine {
             state = .connected(since: now)
             outage = Outage()
             return .none
-        case (.connecting, .failed(let failure)):
+        case (.connecting, .failed(let failure, let isSpare)):
             state = .waiting
-            return .wait(outage.wait(after: failure, &backoff, now: now))
-        case (.connected(let since), .lost):
+            return .wait(outage.wait(after: failure, isSpare: isSpare, &backoff, now: now))
+        case (.waiting, .partnerLeft), (.replacing(_, false), .partnerLeft):
+            return endSpareOutage() ? .wait(backoff.next()) : .none
+        case (.connecting, .partnerLeft), (.replacing(_, true), .partnerLeft):
+            _ = endSpareOutage()
+            return .none
+        case (.connected(let since), .lost), (.replacing(let since, false), .lost):
             state = .waiting
+            // The session itself may have been the reason for refusing its replacement.
+            outage = Outage()
             let lived = now - since
             if lived >= limits.stableAfter { backoff.reset() }
             return .wait(backoff.next(atMost: lived >= limits.boundsAfter ? lived : limits.lostWaitMax))
@@ -178,11 +188,12 @@ package struct ListenerMachine {
             state = .connected(since: now)
             outage = Outage()
             return .retirePrevious(closingOldest: countRetired())
-        case (.replacing(let since, true), .failed(let failure)):
+        case (.replacing(let since, true), .failed(let failure, let isSpare)):
             state = .replacing(since: since, isConnecting: false)
-            return .wait(outage.wait(after: failure, &backoff, now: now))
-        case (.replacing(let since, let isConnecting), .lost):
-            state = isConnecting ? .connecting : .waiting
+            return .wait(outage.wait(after: failure, isSpare: isSpare, &backoff, now: now))
+        case (.replacing(let since, true), .lost):
+            state = .connecting
+            outage = Outage()
             if now - since >= limits.stableAfter { backoff.reset() }
             return .none
         case (.connected, .stop):
@@ -227,6 +238,14 @@ package struct ListenerMachine {
         if lived >= limits.stableAfter { backoff.reset() }
         state = .replacing(since: since, isConnecting: true)
         return .connect
+    }
+
+    /// The listener needs its spare tunnel now. Returns whether this is one, and its waits start over.
+    private mutating func endSpareOutage() -> Bool {
+        guard outage.isSpare else { return false }
+        outage = Outage()
+        backoff.reset()
+        return true
     }
 
     /// One more session is retired; whether the oldest must go. The shell calls it for a lost session that keeps its streams.

@@ -15,11 +15,29 @@ struct Outage {
     /// A suspension is meant to end. With its jitter, this stays below ten minutes.
     private static let suspendedWaitMax = Duration.seconds(540)
 
+    /// A spare tunnel that has failed for this long probably has no node of its own, and waits `spareWait` from then on.
+    private static let spareEagerTime = Duration.seconds(600)
+    private static let spareWait = Duration.seconds(120)
+
+    /// Since when the attempts have failed beside a working tunnel of the same listener.
+    private var spareSince: Instant?
     private var began = Instant.never
     /// The sum of the waits after refusals. Time without an answer says nothing about the next answer.
     private var refusedTime = Duration.zero
 
-    mutating func wait(after failure: ListenerMachine.ConnectFailure, _ backoff: inout Backoff, now: Instant) -> Duration {
+    /// Whether the last attempt failed beside a working tunnel.
+    var isSpare: Bool { spareSince != nil }
+
+    mutating func wait(after failure: ListenerMachine.ConnectFailure, isSpare: Bool = false, _ backoff: inout Backoff, now: Instant)
+        -> Duration
+    {
+        spareSince = isSpare ? spareSince ?? now : nil
+        let wait = waitAlone(after: failure, &backoff, now: now)
+        guard let spareSince, now - spareSince >= Self.spareEagerTime else { return wait }
+        return max(wait, backoff.withJitter(Self.spareWait))
+    }
+
+    private mutating func waitAlone(after failure: ListenerMachine.ConnectFailure, _ backoff: inout Backoff, now: Instant) -> Duration {
         began = min(began, now)
         if failure == .unreachable, refusedTime == .zero, now - began < Self.eagerTime { return backoff.next(atMost: Self.eagerWaitMax) }
         let usual = failure.isTransient ? backoff.next() : backoff.longest()

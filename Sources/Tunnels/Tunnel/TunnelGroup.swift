@@ -32,9 +32,8 @@ package final class TunnelGroup {
             tunnel.windowBytes = connect.stream.windowBytes
             tunnel.serverCount = servers.count - connect.redundancy + 1
             if servers.count > 1 { tunnel.chooseServer = { [unowned self] step in take(step, tunnel: number).map { servers[$0] } } }
-            if servers.count > 1, servers[0].url == servers[1].url {
-                tunnel.siblings = { [unowned self, unowned tunnel] in tunnels.filter { $0 !== tunnel } }
-            }
+            if connect.redundancy > 1 { tunnel.partners = { [unowned self, unowned tunnel] in tunnels.filter { $0 !== tunnel } } }
+            if servers.count > 1, servers[0].url == servers[1].url { tunnel.siblings = tunnel.partners }
             tunnels.append(tunnel)
         }
     }

@@ -70,7 +70,14 @@ package final class TunnelListener {
     package var recovered: () -> Void = {}
     /// Told of what the choice of a server depends on. The server to ask from now on; nil: the same.
     var chooseServer: (ServerStep) -> ServerConnector? = { _ in nil }
-    /// The listener's other tunnels, if all have one URL. They take turns to connect, and each avoids the nodes of the others.
+    /// The listener's other tunnels.
+    var partners: () -> [TunnelListener] = { [] }
+    /// Whether the machine was settled after its last action.
+    private var wasSettled = false
+    /// The failures beside a working partner that have been logged since the last session.
+    private var spareFailures: Set<String> = []
+    private static let spareFailuresMax = 8
+    /// The same tunnels, if all have one URL. They take turns to connect, and each avoids the nodes of the others.
     var siblings: () -> [TunnelListener] = { [] }
     private var nodeTag: UInt64?
     private var turnTimer: CallbackTimer?
@@ -391,6 +398,7 @@ package final class TunnelListener {
         hasMovedOn = false
         attempts = 0
         refusals = 0
+        spareFailures = []
         _ = chooseServer(.took)
         pool?.granted(by: connection, pathTest: pathTest(after: connection.upgraded))
         send(.opened)
@@ -433,8 +441,10 @@ package final class TunnelListener {
         if !failure.isTransient { refusals += 1 }
         // The long wait after a refusal is for when all have refused.
         let waitsLong = failure.isTransient || refusals % serverCount == 0 || machine.outage.isLongRefusal
-        let action = machine.handle(.failed(waitsLong ? failure : .unreachable), now: loop.now)
-        logger.log(error.isTransient ? .warn : .error, .client, "connect failed") {
+        let isSpare = error.isTransient && partners().contains { $0.machine.isSettled }
+        let action = machine.handle(.failed(waitsLong ? failure : .unreachable, isSpare: isSpare), now: loop.now)
+        let isRepeat = isSpare && !noteSpareFailure(error)
+        logger.log(isRepeat ? .debug : error.isTransient ? .warn : .error, .client, "connect failed") {
             $0.field("endpoint-id", endpoint)
             $0.field("addr", connector.target)
             $0.field("err", error.description)
@@ -448,6 +458,11 @@ package final class TunnelListener {
         hasTried = true
         report(.refused(server: server, error))
         if hasAnsweredLate, let current { sessionWasHeard(current) }
+    }
+
+    /// Returns whether the failure is news. The endpoint is reachable, so one warning for each cause is enough.
+    private func noteSpareFailure(_ error: ConnectError) -> Bool {
+        spareFailures.count < Self.spareFailuresMax && spareFailures.insert("\(connector.target) \(error)").inserted
     }
 
     private func moveOn() {
@@ -496,7 +511,15 @@ package final class TunnelListener {
             closeAll()
         }
         gauge.set(isConnected)
+        tellPartners()
         tellIfFinished()
+    }
+
+    private func tellPartners() {
+        let hasLeft = wasSettled && !machine.isSettled
+        wasSettled = machine.isSettled
+        guard hasLeft, !isStopping, !machine.isFinished else { return }
+        for partner in partners() { partner.send(.partnerLeft) }
     }
 
     private func connect(pauses: Int = 0) {
