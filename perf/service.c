@@ -4,12 +4,13 @@
 //     service          listens on a port of 127.0.0.1 that the kernel chooses, and prints it
 //
 // GET /small           a response of 13 bytes, kept alive
+// POST /small          the same, after a body of POST_BYTES
 // GET /bytes/N         N bytes of the pattern (pattern.h), 16 MiB at most
 // GET /slow/PATH       answers as for /PATH, after a random 0 to 10 ms
 // GET /echo, /sink, /source with "Upgrade:" answers 101; then the connection is bytes: sent back; counted and checked, and at
 //                      their end answered with "COUNT MISPLACED\n"; or the pattern for as long as somebody takes it.
 //
-// It reads no request bodies: the load sends none. A request that it can't read ends its connection.
+// A request that it can't read ends its connection.
 #include "pattern.h"
 
 #include <errno.h>
@@ -28,6 +29,8 @@
 #include <time.h>
 #include <unistd.h>
 
+// The body of every POST, as wrk.lua sends it.
+enum { POST_BYTES = 512 };
 enum { HEAD_BYTES_MAX = 8192, EVENTS_MAX = 256, BODY_BYTES_MAX = 16 << 20, RECEIVE_BYTES = 512 << 10, ECHO_BYTES_MAX = 64 << 10 };
 enum { DELAY_NS_MAX = 10000000 };
 
@@ -99,8 +102,8 @@ static int flush_output(struct connection *connection) {
 
 // One request of which `length` bytes are the head, ended by a zero. False: nothing that we serve.
 static bool answer_request(struct connection *connection, char *head) {
-    if (strncmp(head, "GET /", 5) != 0) return false;
-    const char *path = head + 4;
+    if (strncmp(head, "GET /", 5) != 0 && strncmp(head, "POST /", 6) != 0) return false;
+    const char *path = strchr(head, '/');
     if (strncmp(path, "/slow/", 6) == 0) {
         path += 5;
         connection->due_ns = now_ns() + random() % DELAY_NS_MAX;
@@ -162,9 +165,11 @@ static int process_input(struct connection *connection) {
         connection->input[connection->input_count] = 0;
         char *end = strstr(connection->input, "\r\n\r\n");
         if (end == NULL) return connection->input_count < HEAD_BYTES_MAX ? 1 : -1;
+        uint32_t used = (uint32_t)(end + 4 - connection->input);
+        if (connection->input[0] == 'P') used += POST_BYTES;
+        if (connection->input_count < used) return connection->input_count < HEAD_BYTES_MAX ? 1 : -1;
         *(end + 2) = 0;
         if (!answer_request(connection, connection->input)) return -1;
-        uint32_t used = (uint32_t)(end + 4 - connection->input);
         connection->input_count -= used;
         memmove(connection->input, connection->input + used, connection->input_count);
         if (connection->due_ns != 0) return 1;

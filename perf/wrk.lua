@@ -7,3 +7,11 @@ done = function(summary, latency)
         latency:percentile(99.9), latency.max, errors.connect + errors.read + errors.write + errors.status + errors.timeout,
         string.format("%d connects, %d reads, %d writes, %d statuses, %d timeouts", errors.connect, errors.read, errors.write, errors.status, errors.timeout)))
 end
+
+-- The argument POST makes every request a POST with 512 bytes.
+init = function(arguments)
+    if arguments[1] == "POST" then
+        wrk.method = "POST"
+        wrk.body = string.rep("x", 512)
+    end
+end

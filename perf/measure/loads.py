@@ -106,11 +106,11 @@ def sampled(command, system):
     return result, samples[1].shares_since(samples[0])
 
 
-def wrk(bench, system, path, connections, seconds, body_bytes):
+def wrk(bench, system, path, connections, seconds, body_bytes, method="GET"):
     """wrk: result and processors in use by role. It runs a second longer than is sampled: half of it before, half after."""
     whole = max(1, round(seconds)) + 1
     process = start([*ONE_CIPHER, find_program("wrk"), "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "20s", "-H", f"Host: {HOST}", "-s", HERE / "wrk.lua",
-                     f"{system.scheme}://127.0.0.1:{system.port}{path}"])
+                     f"{system.scheme}://127.0.0.1:{system.port}{path}", "--", method])
     try:
         time.sleep(0.5)
         before = Sample(system)

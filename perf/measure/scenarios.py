@@ -116,6 +116,14 @@ def http_small(options):
                     [variant(connections) for connections in (1, 64, 512)], HTTP_COLUMNS, ["cpu_us", "rate", "p99"])
 
 
+def http_post(options):
+    def measure(bench, system):
+        return loads.figures(*loads.wrk(bench, system, "/small", 64, options.seconds, loads.SMALL_BYTES, "POST"))
+    return Scenario("http-post", "only POSTs of 512 bytes, with max_idle_conns: auto",
+                    [f"piko-{transport}-pooled" for transport in options.transports],
+                    [Variant("64 connections", measure, check=measure)], HTTP_COLUMNS, ["cpu_us", "agent_us", "rate"])
+
+
 def http2(options):
     def variant(label, path, streams, size):
         def measure(bench, system):
@@ -217,4 +225,4 @@ ALL = {"production": production.Production, "quiet": production.Quiet, "deployed
        "zero-copy": deployed.ZeroCopy, "delays": delays.Delays, "lossy": delays.Lossy, "far-nodes": far_nodes.FarNodes,
        "balancer": balancer.Balancer,
        "tcp-bulk": tcp_bulk, "tcp-pingpong": tcp_pingpong, "http-small": http_small, "http-latency": http_latency, "http-body": http_body,
-       "https": https, "scaling": scaling, "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}
+       "http-post": http_post, "https": https, "scaling": scaling, "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}

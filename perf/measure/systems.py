@@ -82,10 +82,10 @@ class Bench:
         server.ports = ports
         return server, ports["proxy"], ports["upstream"]
 
-    def start_agent(self, kind, endpoint, upstream_port, transport="mux", certificate=None):
+    def start_agent(self, kind, endpoint, upstream_port, transport="mux", certificate=None, idle_max="1024"):
         # Without a wait: who measures start-up has its own.
         # As many connections to the service as the peers keep.
-        flags = ["--access-log.disable", "--http-client.max-idle-conns", "1024"] if kind == "http" else []
+        flags = ["--access-log.disable", "--http-client.max-idle-conns", idle_max] if kind == "http" else []
         flags += ["--connect.tls.root-cas", certificate] if certificate else []
         return self.start("piko-agent", [
             self.binaries / "piko-agent", "agent", kind, endpoint, f"127.0.0.1:{self.service_port}",
@@ -93,13 +93,14 @@ class Bench:
 
     def piko(self, transport, kind=""):
         """`kind`: "forward" for raw TCP through it; "logged" with the full access log; "scraped", which scenarios do; "tls" for
-        clients and the agent; "N-workers". Else plain."""
+        clients and the agent; "N-workers"; "pooled" with the agent's default pool. Else plain."""
         forward = kind == "forward"
         certificate = peer_tls.make_certificate(self.folder) if kind == "tls" else None
         flags = [f"--{port}.tls.{part}={certificate}" for port in ("proxy", "upstream") for part in ("cert", "key") if certificate]
         workers = int(kind.partition("-")[0]) if kind.endswith("-workers") else None
         server, proxy_port, upstream_port = self.start_server(workers, flags, logs=kind == "logged")
-        agent = self.start_agent("tcp" if forward else "http", "perf", upstream_port, transport, certificate)
+        agent = self.start_agent("tcp" if forward else "http", "perf", upstream_port, transport, certificate,
+                                 idle_max="auto" if kind == "pooled" else "1024")
         agent.wait_for('"connected"')
         roles, port = {"server": server, "agent": agent}, proxy_port
         if forward:
