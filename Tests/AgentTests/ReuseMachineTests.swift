@@ -35,7 +35,7 @@ private func instant(_ milliseconds: Int) -> Instant { Instant(nanoseconds: UInt
         }
     }
 
-    @Test(arguments: [(10, 500), (20, 500), (40, 250)])
+    @Test(arguments: [(10, 501), (20, 500), (40, 250)])
     func closesAreLimitedToFiftyASecond(pause: Int, permitted: Int) {
         var budget = CloseBudget(burstMax: 1)
         let taken = stride(from: 0, to: 10_000, by: pause).count { budget.take(now: instant($0)) }

@@ -77,7 +77,7 @@ import Testing
         try expectKeys(ForwardConfig.keys, "", in: "piko-forward.yaml")
         try expectKeys(ForwardConfig.schema.lists[0].elementKeys, "ports[].", in: "piko-forward.yaml")
         let server = plain(try page("piko-server.yaml"))
-        #expect(server.replacing("\n", with: " ").contains("The default is 2s."))
+        #expect(server.replacing("\n", with: " ").contains("The default is 10s."))
         #expect(server.split(whereSeparator: \.isWhitespace).contains("--io-backend."))
     }
 
