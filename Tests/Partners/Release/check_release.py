@@ -174,6 +174,14 @@ def check_charts(release: Release) -> None:
         expect(f"image: registry.example.com/piko:{release.version}\n" in text, f"the chart {name} renders with this release's image")
 
 
+def check_playbook(release: Release, folder: Path) -> None:
+    """script/check ansible runs the playbook."""
+    folder.mkdir()
+    run(*release.command("tar -xzf piko-ansible-").split(), "-C", folder, cwd=release.folder)
+    for name in ("piko.yaml", "inventory.yaml", "roles/piko_server/tasks/main.yaml", "roles/piko_agent/tasks/main.yaml"):
+        expect((folder / "ansible" / name).is_file(), f"the playbook's archive has {name}")
+
+
 def check_tarball_and_static_agent(system: Debian, network: Network, suite: str) -> None:
     release = system.release
     for start in ("apt-get update", "apt-get install libssl3", "tar "):
@@ -234,6 +242,8 @@ def main() -> None:
         check_full_relro(release, work / "programs")
     with part("charts"):
         check_charts(release)
+    with part("playbook"):
+        check_playbook(release, work / "playbook")
     engine, network = Engine(work), Network()
     for suite, number in SUITES.items():
         # Each check gets a fresh system, so that the packages must pull in their own dependencies.

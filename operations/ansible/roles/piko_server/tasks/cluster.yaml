@@ -1,0 +1,62 @@
+- name: Apply the shared settings
+  ansible.builtin.include_tasks: put.yaml
+  vars:
+    piko_server_command: server apply --yes
+    piko_server_file: "{{ piko_server_settings_without_fleet }}"
+  when: piko_server_settings_without_fleet | length > 0
+
+# The loops name only keys, because Ansible logs each item.
+- name: Set the rules
+  ansible.builtin.include_tasks: put.yaml
+  vars:
+    piko_server_command: rules set {{ item | quote }}
+    piko_server_options: "{{ piko_server_rules[item] }}"
+  loop: "{{ piko_server_rules | list }}"
+
+# After the rules, because the fleet's key lets the devices of a lost cluster in again.
+- name: Apply the fleet's settings
+  ansible.builtin.include_tasks: put.yaml
+  vars:
+    piko_server_command: server apply --yes
+    piko_server_file: {fleet: "{{ piko_server_settings.fleet }}"}
+  when: "'fleet' in piko_server_settings"
+
+- name: Put the tenants
+  ansible.builtin.include_tasks: put.yaml
+  vars:
+    piko_server_command: tenants put {{ item | quote }}
+    piko_server_file: "{{ piko_server_tenants[item] or {} }}"
+  loop: "{{ piko_server_tenants | list }}"
+
+- name: Make the folder for invites
+  ansible.builtin.file:
+    path: "{{ piko_server_invites }}"
+    state: directory
+    mode: "0700"
+  delegate_to: localhost
+  become: false
+  changed_when: false
+  when: piko_server_users | length > 0
+
+- name: Put the users
+  ansible.builtin.include_tasks: put.yaml
+  vars:
+    piko_server_command: users put {{ item | quote }}
+    piko_server_options: "{{ piko_server_users[item] }}"
+  loop: "{{ piko_server_users | list }}"
+
+- name: List the nodes
+  ansible.builtin.command: piko nodes list --json
+  check_mode: false
+  changed_when: false
+  register: piko_server_nodes
+
+# A rebuilt machine has a new ID. Its former node would be unreachable for ever, and usage commands would fail.
+- name: Remove nodes whose address a rebuilt machine has taken
+  ansible.builtin.command: piko nodes remove {{ item.id | quote }}
+  vars:
+    nodes: "{{ piko_server_nodes.stdout | from_json }}"
+    taken: "{{ nodes | selectattr('state', 'eq', 'active') | map(attribute='gossip_addr') | list }}"
+  loop: "{{ nodes | selectattr('state', 'in', ['unreachable', 'stopped']) | selectattr('gossip_addr', 'in', taken) | list }}"
+  loop_control: {label: "{{ item.id }}"}
+  changed_when: true

@@ -1,0 +1,15 @@
+# What follows from the answers to tasks/survey.yaml.
+piko_server_answers: "{{ piko_server_survey.results | selectattr('stat', 'defined') | list }}"
+piko_server_silent: "{{ groups.piko_servers | reject('in', piko_server_answers | map(attribute='item') | list) | list }}"
+piko_server_states: "{{ piko_server_answers | selectattr('stat.exists') | list }}"
+piko_server_members: "{{ piko_server_states | map(attribute='item') | list }}"
+piko_server_clusters: "{{ piko_server_states | groupby('stat.checksum') | map('last') | map('map', attribute='item') | map('list') | list }}"
+piko_server_is_member: "{{ inventory_hostname in piko_server_members }}"
+
+# Members come first, so that they run when a new machine needs one.
+piko_server_in_play: "{{ groups.piko_servers | select('in', ansible_play_hosts) | list }}"
+piko_server_order: >-
+  {{ piko_server_in_play | select('in', piko_server_members) | list + piko_server_in_play | reject('in', piko_server_members) | list }}
+piko_server_founders: "{{ [] if piko_server_members else piko_server_order[:1] }}"
+
+piko_server_settings_without_fleet: "{{ piko_server_settings | dict2items | rejectattr('key', 'eq', 'fleet') | items2dict }}"
