@@ -14,7 +14,7 @@ from peer.http1 import wait_until
 from programs import BIN
 from support.damage import LOST, PrivateFleet, name_of
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import VERSION_0_8_0, built
+from support.releases import VERSION_0_9_0, built
 
 MARK = "records.guarded"
 GUARDED, CLOSED, NO_AGENT = 401, 403, 502
@@ -175,30 +175,20 @@ def test_damage_that_keeps_the_size_is_repaired_before_the_program_ends(site, wa
 
 
 @pytest.mark.soak
-def test_a_rollback_is_refused_while_a_key_is_zeroed(site):
-    site.restart("clients.key", "zeroed")
-    assert "may admit anyone" in site.node.run("upgrade", "--binary", built(VERSION_0_8_0) / "piko").stderr
-
-
-@pytest.mark.soak
-def test_a_rollback_is_refused_while_the_rules_are_lost(site):
-    node, old = site.node, built(VERSION_0_8_0)
-    node.server.kill()
-    (node.state / MARK).unlink()
-    assert site.launch(programs=old) and node.get("pump-a").status == GUARDED
-    assert node.run("upgrade", "--binary", BIN / "piko").returncode == 0
-    wait_until((node.state / MARK).exists, DEADLINE, "the mark")
+def test_a_node_that_lost_its_rules_stays_closed_after_a_rollback(site):
+    node, old = site.node, built(VERSION_0_9_0)
     site.restart("records", "zeroed")
     site.add_rule()
-    assert "without the lost access rules" in node.run("upgrade", "--binary", old / "piko").stderr
+    assert node.run("upgrade", "--binary", old / "piko").returncode == 0
+    assert node.get("other").status != NO_AGENT
     (node.state / MARK).unlink()
     node.wait_status("other", NO_AGENT)
-    assert node.run("upgrade", "--binary", old / "piko").returncode == 0 and node.get("pump-a").status == GUARDED
+    assert node.get("pump-a").status == GUARDED
 
 
 @pytest.mark.soak
 def test_a_peer_of_the_previous_release_supplies_the_rules(site):
-    assert site.cluster.join().run("upgrade", "--binary", built(VERSION_0_8_0) / "piko").returncode == 0
+    assert site.cluster.join().run("upgrade", "--binary", built(VERSION_0_9_0) / "piko").returncode == 0
     site.restart("records", "zeroed")
     site.node.wait_status("other", NO_AGENT)
     assert site.node.get("pump-a").status == GUARDED
@@ -275,7 +265,7 @@ def test_the_operator_is_told_of_an_unsaved_device(joined, service):
 @pytest.mark.soak
 @pytest.mark.parametrize("older", ["agent", "server"])
 def test_an_unsaved_device_works_with_the_previous_release(public, older):
-    old = built(VERSION_0_8_0)
+    old = built(VERSION_0_9_0)
     public.node.server.kill()
     assert public.launch(programs=old if older == "server" else BIN)
     with public.device("/dev/null/card", programs=old if older == "agent" else BIN) as agent:

@@ -33,13 +33,6 @@ extension GenerationSetup {
         }
     }
 
-    /// An older program would use a secret that this one refuses.
-    func objection(to program: TrialReport) -> String? {
-        guard !program.supports(.secretChecks) else { return nil }
-        guard let error = config.tolerated.first(where: { $0.closesPort && !$0.isEmptyGuard }) else { return nil }
-        return "the other version may admit anyone until you fix this: \(error.message)"
-    }
-
     /// Names the ports that anyone on the network can use. A proxy port alone is open on purpose, most often.
     func reportOpenPorts(_ log: Logger) {
         let ports = config.openPorts

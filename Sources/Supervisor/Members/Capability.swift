@@ -25,8 +25,6 @@ enum Capability: CaseIterable {
     case adminHost
     /// Refuses visitors while records with rules are lost.
     case ruleMark
-    /// Refuses a zeroed key.
-    case secretChecks
 
     /// The first release that has it.
     var release: Release {
@@ -36,7 +34,7 @@ enum Capability: CaseIterable {
         case .members: .v5
         case .access, .events: .v6
         case .eventOptions, .tokenList, .adminHost: .v7
-        case .ruleMark, .secretChecks: .v9
+        case .ruleMark: .v9
         }
     }
 
@@ -128,6 +126,6 @@ struct TrialReport {
 
     func supports(_ capability: Capability) -> Bool { json[capability.release.flag] == .bool(true) }
 
-    /// Whether the program is older than the previous release. Version 0.8.0 added no flag, so only the number tells 0.7.0 apart.
-    var isTooOld: Bool { !supports(.adminHost) || json["version"]?.string == "0.7.0" }
+    /// Whether the program is older than the previous release.
+    var isTooOld: Bool { !supports(.ruleMark) }
 }

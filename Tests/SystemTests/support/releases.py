@@ -51,8 +51,8 @@ def is_release(programs, commit):
 
 
 def upgrade_path(earlier):
-    """The builds that a node of that release runs in turn. Releases before 0.8.0 have no way back."""
-    return [BIN, earlier, BIN] if is_release(earlier, VERSION_0_8_0) else [BIN]
+    """The builds that a node of that release runs in turn. Releases before 0.9.0 have no way back."""
+    return [BIN, earlier, BIN] if is_release(earlier, VERSION_0_9_0) else [BIN]
 
 
 def build(commit, folder):
