@@ -301,7 +301,7 @@ final class TunnelTable {
             telemetry.log.info(.upstream, text) {
                 $0.field("endpoint-id", tunnel.endpoint.name)
                 if !tunnel.origin.isOurs {
-                    $0.field("hint", "agents of Piko v0.9.0 exit when this happens; restart the agent with a new token")
+                    $0.field("hint", "agents of the original Piko exit when this happens; restart the agent with a new token")
                 }
             }
         }
