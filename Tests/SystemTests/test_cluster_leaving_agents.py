@@ -131,10 +131,12 @@ def test_no_request_fails_while_a_distant_agent_moves(clusters, peers, program, 
         # Data connections that reach the other node would hide the gap.
         flags = [*connect_flags(link.address), "--connect.transport", "mux", "--grace-period", "1s"]
         agent = program("agent", "http", "web", service().port, *flags)
-        wait_served(other)
         if has_stream:
+            program("agent", "tcp", "raw", service().port, *flags)
+            wait_until(lambda: "raw" in endpoints(other, holder.id), DEADLINE, "gossip")
             stream = streams.enter_context(Connection(other.proxy, DEADLINE))
-            assert stream.request("GET", "/_piko/v1/tcp/web", RAW).status == 101
+            assert stream.request("GET", "/_piko/v1/tcp/raw", RAW).status == 101
+        wait_served(other)
         if event in (stop, drain_node):
             link.target = other.upstream
         with Load(other.proxy, WEB, "POST", b"x", clients=20) as load:
