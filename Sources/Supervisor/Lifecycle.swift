@@ -8,6 +8,8 @@ final class Lifecycle {
     /// The configuration of each running generation.
     var setups: [UInt32: GenerationSetup]
     var change = NodeChange.none
+    /// Closed while a thread writes shared settings, and until the node has reloaded with them.
+    let gate = ChangeGate()
     /// True while the node is handed over to another program. The machine gets no more events.
     var isFrozen = false
     /// Starts a worker process. Returns false if that fails.
