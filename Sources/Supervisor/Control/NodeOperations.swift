@@ -16,8 +16,8 @@ struct NodeOperations: OperationSource {
 
     var operations: [Operation] {
         [
-            Operation(command: "reload", audit: "node.reload", run: reload),
-            Operation(command: "upgrade", audit: "node.upgrade", run: upgrade),
+            Operation(command: "reload", audit: "node.reload") { call in lifecycle.gate.whenOpen { reload(call) } },
+            Operation(command: "upgrade", audit: "node.upgrade") { call in lifecycle.gate.whenOpen { upgrade(call) } },
             Operation(command: "drain", audit: "node.drain", run: drain),
             Operation(command: "disconnect", audit: "connections.close", run: disconnects.disconnect),
             Operation(command: SelfCheck.command, answer: selfChecker.run),
