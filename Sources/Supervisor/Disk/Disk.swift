@@ -13,7 +13,11 @@ final class Disk {
     var mayWait = true
     /// The queues whose job has run for several seconds.
     var stalled: [ObjectIdentifier: DiskQueue] = [:]
+    /// The abandoned reads whose threads still wait.
+    var abandoned: Set<ObjectIdentifier> = []
 
+    /// Beyond that, a hung read keeps its queue, and stays a problem.
+    static let abandonedMax = 32
     private static let pathsListedMax = 8
 
     init(_ loop: Loop) {

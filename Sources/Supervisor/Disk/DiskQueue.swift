@@ -19,6 +19,8 @@ final class DiskQueue {
 
     private struct Job {
         let progress: Progress
+        /// Whether it changes no file, so that later jobs may overtake it.
+        var isRead = false
         /// Returns false if there is no thread or descriptor for it.
         let start: (Loop, _ ended: @escaping () -> Void) -> Bool
         /// Waits for the work, or does it, and passes its result on.
@@ -40,8 +42,9 @@ final class DiskQueue {
     }
 
     let disk: Disk
-    /// How long the running job has taken. It counts the timer's ticks, so a paused machine doesn't look like a slow disk.
+    /// How long the running job has spent on its current path. It counts ticks, so a paused machine doesn't look like a slow disk.
     private(set) var silence = Duration.zero
+    private var silentPath = ""
     private var running: Job?
     private var jobs: [Job] = []
     private var idleWork: [() -> Void] = []
@@ -64,17 +67,42 @@ final class DiskQueue {
 
     /// For work on several paths, which may be on different disks.
     func run<Value: Sendable>(from path: String, _ work: @escaping @Sendable (Progress) -> Value, then done: @escaping (Value) -> Void) {
-        jobs.append(Job(at: path, work, done))
+        run(Job(at: path, work, done))
+    }
+
+    /// The same for work that changes no file. `abandonRead` may drop its result.
+    func read<Value: Sendable>(from path: String, _ work: @escaping @Sendable (Progress) -> Value, then done: @escaping (Value) -> Void) {
+        var job = Job(at: path, work, done)
+        job.isRead = true
+        run(job)
+    }
+
+    private func run(_ job: Job) {
+        jobs.append(job)
         finishIfPermitted()
         advance()
     }
 
+    /// Stops waiting for a running read, whose path may never respond. Returns whether it has dropped one.
+    @discardableResult
+    func abandonRead() -> Bool {
+        guard running?.isRead == true, disk.abandoned.count < Disk.abandonedMax, let job = takeRunning() else { return false }
+        disk.abandoned.insert(ObjectIdentifier(job.progress))
+        advance()
+        return true
+    }
+
+    /// The same, unless the read waits for one of these paths.
+    func abandonRead(unlessAt paths: @autoclosure () -> [String]) {
+        if running != nil, !paths().contains(path) { abandonRead() }
+    }
+
     /// For work without a result. It never waits, so no other job's result arrives during the call.
-    func add(at path: String, _ work: @escaping @Sendable () -> Void) { begin(at: path, work, then: { _ in }) }
+    func add(at path: String, _ work: @escaping @Sendable () -> Void) { begin(from: path, { _ in work() }, then: { _ in }) }
 
     /// Like `run`, but it never waits.
-    func begin<Value: Sendable>(at path: String, _ work: @escaping @Sendable () -> Value, then done: @escaping (Value) -> Void) {
-        jobs.append(Job(at: path, { _ in work() }, done))
+    func begin<Value: Sendable>(from path: String, _ work: @escaping @Sendable (Progress) -> Value, then done: @escaping (Value) -> Void) {
+        jobs.append(Job(at: path, work, done))
         advance()
     }
 
@@ -106,8 +134,10 @@ final class DiskQueue {
         }
         let job = jobs.removeFirst()
         running = job
+        silentPath = path
         timer.schedule(after: Self.tickTime)
         let ended = { [self, progress = job.progress] in
+            disk.abandoned.remove(ObjectIdentifier(progress))
             guard running?.progress === progress else { return }
             finishRunning()
             advance()
@@ -130,16 +160,20 @@ final class DiskQueue {
     }
 
     private func tick() {
+        let current = path
+        if exchange(&silentPath, with: current) != current { silence = .zero }
         silence += Self.tickTime
-        if isStalled { disk.stalled[ObjectIdentifier(self)] = self }
+        disk.stalled[ObjectIdentifier(self)] = isStalled ? self : nil
         timer.schedule(after: Self.tickTime)
     }
 
-    private func finishRunning() {
-        guard let job = running.take() else { return }
+    private func finishRunning() { takeRunning()?.finish() }
+
+    private func takeRunning() -> Job? {
+        guard let job = running.take() else { return nil }
         timer.cancel()
         silence = .zero
         disk.stalled[ObjectIdentifier(self)] = nil
-        job.finish()
+        return job
     }
 }

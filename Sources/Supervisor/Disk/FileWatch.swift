@@ -13,12 +13,14 @@ final class FileWatch {
         self.bytesMax = bytesMax
     }
 
-    /// Calls `changed` if one of `paths` has changed. The snapshot then has `others` too. Does nothing while the last look runs.
+    /// Calls `changed` if one of `paths` has changed. The snapshot then has `others` too. Does nothing while the last look
+    /// waits for one of these files.
     func look(at paths: [String], with others: [String] = [], changed: @escaping (FileSnapshot) -> Void) {
+        queue.abandonRead(unlessAt: paths + others)
         queue.finishIfPermitted()
         guard queue.isIdle, let first = paths.first else { return }
         isOutdated = false
-        queue.run(from: first) { [known, bytesMax] progress in
+        queue.read(from: first) { [known, bytesMax] progress in
             known.reread(paths, with: others, bytesMax: bytesMax, progress)
         } then: { [self] news in
             guard let news, !isOutdated else { return }

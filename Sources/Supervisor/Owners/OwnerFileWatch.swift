@@ -115,7 +115,9 @@ final class OwnerFileWatch: NodeFeature {
         let before = exchange(&listPath, with: config.server.revokedTokensFile)
         followRecords()
         if before != listPath || room == 0 { refreshSoon() }
-        if hasDomain { termsFile.keep(Array(terms.text.utf8), waits: true) }
+        if before != listPath, queue.abandonRead() { endPass() }
+        // A reload that follows another node's `apply` must not wait for a sync.
+        if hasDomain { termsFile.keep(Array(terms.text.utf8), waits: lifecycle.gate.isOpen) }
     }
 
     /// A wiped first node has nobody to join, so it counts as caught up. But it derives its former keys, and peers may still come.
@@ -191,7 +193,7 @@ final class OwnerFileWatch: NodeFeature {
         let asked = jobs
         let isForced = isStale || copyProblem != nil && StateFolder.now % 30 == 0
         let paths = served.isEmpty ? [] : invitePaths
-        queue.run(from: asked.folder) { [stamps] progress in
+        queue.read(from: asked.folder) { [stamps] progress in
             (asked.read(after: stamps, isForced: isForced, progress), FileSnapshot(reading: paths, bytesMax: SecretFile.bytesMax, progress))
         } then: { [self] reading, keys in
             guard isRunning, asked == jobs else { return endPass() }

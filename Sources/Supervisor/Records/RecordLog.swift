@@ -259,11 +259,13 @@ final class RecordLog {
         let duePath = needsMark ? markPath : nil
         let served = exchange(&waiting, with: [])
         isPollOutdated = true
-        writes.begin(at: path) { () -> Result<Saved, SystemError> in
+        writes.begin(from: path) { progress -> Result<Saved, SystemError> in
             Result { () throws(SystemError) in
                 var saved = Saved(size: try work())
                 // The mark follows the records, so that a power cut never leaves it alone.
-                if let duePath { saved.marking = Result { () throws(SystemError) in try FileContents.replace(duePath, with: []) } }
+                guard let duePath else { return saved }
+                progress.reach(duePath)
+                saved.marking = Result { () throws(SystemError) in try FileContents.replace(duePath, with: []) }
                 return saved
             }
         } then: { [self] in

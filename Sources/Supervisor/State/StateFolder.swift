@@ -3,6 +3,7 @@
 // Each loss leaves a file NAME.lost-ID. So it stays a problem over restarts and upgrades, until the operator removes that file.
 
 import PikoBase
+import PikoNodeState
 import PikoReactor
 import PikoRecords
 import PikoTelemetry
@@ -80,9 +81,11 @@ final class StateFolder {
         }
     }
 
-    /// Set while a look at the folder itself has hung for several seconds. A slow sync of one file doesn't count.
+    /// Set while a look at the folder, or a write of the records, has hung for several seconds. A stalled disk may still answer looks
+    /// from memory. A slow sync of another file doesn't count.
     var stall: String? {
-        let isHung = disk.stalled.values.contains { $0.path == path() }
+        let paths = [path(), "\(path())/\(RecordFile.name)", "\(path())/\(NodeFiles.ruleMark)"]
+        let isHung = disk.stalled.values.contains { paths.contains($0.path) }
         return isHung && !path().isEmpty ? "\(path()) does not respond; check its disk or mount" : nil
     }
 

@@ -208,6 +208,8 @@ final class TenantStore: NodeFeature {
 
     /// A reload has applied the folder's current contents.
     func reloaded() {
+        // The reload has read all files that are still in use.
+        reader.abandonRead()
         hasChanges = false
         reportProblems()
         rejectionsChanged()
@@ -253,7 +255,7 @@ final class TenantStore: NodeFeature {
         guard mayReadFolder, reader.isIdle else { return }
         guard !path.isEmpty else { return applyChanges() }
         isReadingOutdated = false
-        reader.run(from: path) { [folder, environment] progress -> (folder: TenantFolder, hasChanged: Bool, keySets: FileSnapshot) in
+        reader.read(from: path) { [folder, environment] progress -> (folder: TenantFolder, hasChanged: Bool, keySets: FileSnapshot) in
             var fresh = folder
             let hasChanged = fresh.refresh(path, environment: environment, config, progress)
             let keySets = FileSnapshot(reading: hasChanged ? fresh.keySetPaths : [], bytesMax: KeyDocument.bytesMax, progress)

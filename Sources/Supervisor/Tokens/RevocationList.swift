@@ -144,7 +144,7 @@ final class RevocationWatcher {
     private(set) var list: RevocationList
     private var timer: CallbackTimer?
     private let disk: Disk
-    private var watch: FileWatch
+    private let watch: FileWatch
     /// Until then, the supervisor itself is adding lines to the file, and `fileGrew` is about to spare it the parsing.
     private var growsUntil = Instant(nanoseconds: 0)
 
@@ -173,8 +173,7 @@ final class RevocationWatcher {
     }
 
     private func look(then changed: @escaping () -> Void) {
-        guard list.isUsed else { return }
-        watch.look(at: [list.path]) { [unowned self] snapshot in
+        watch.look(at: list.isUsed ? [list.path] : []) { [unowned self] snapshot in
             if let file = snapshot.files[list.path], list.take(file, log) { list.isUntold = true }
             changed()
         }
@@ -235,9 +234,9 @@ final class RevocationWatcher {
     func follow(_ config: ServerConfig) {
         if list.isOf(config) { return }
         list = RevocationList(config, recorded: list.recorded)
-        // The former file may be on a mount that hangs.
-        exchange(&watch, with: FileWatch(disk, bytesMax: RevocationFile.bytesMax)).reset()
+        watch.reset()
         tellWorkers()
+        look(then: publish)
         start()
     }
 

@@ -42,11 +42,12 @@ final class TokenKeyWatcher {
 
     private func readFiles(ofTenants: Bool) {
         let queue = ofTenants ? queues.tenants : queues.ports
+        queue.abandonRead(unlessAt: lifecycle.setup.tokenKeys.files(ofTenants: ofTenants).flatMap(\.paths))
         queue.finishIfPermitted()
         let keyring = lifecycle.setup.tokenKeys
         let files = keyring.files(ofTenants: ofTenants)
-        guard queue.isIdle, !files.isEmpty else { return }
-        queue.run(from: "") { progress in
+        guard queue.isIdle, let first = files.first?.paths.first else { return }
+        queue.read(from: first) { progress in
             files.compactMap { $0.reread(progress) }
         } then: { [unowned self] changed in
             guard !changed.isEmpty, !lifecycle.isFrozen else { return }

@@ -26,7 +26,7 @@ final class TokenKeyring {
     /// The key files of one port, for a thread to look at.
     struct Files: Sendable {
         fileprivate let place: Int
-        fileprivate let paths: [String]
+        let paths: [String]
         fileprivate var known: WatchedFiles
         fileprivate var snapshot = FileSnapshot()
 
