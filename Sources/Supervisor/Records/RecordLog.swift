@@ -58,6 +58,8 @@ final class RecordLog {
 
     static let noFolder = "server.state_dir is not set"
     private static let damageText: StaticString = "the file of records is damaged"
+    /// One name is enough, because the memory has replaced all that such a file held.
+    private static let unreadableSuffix = StateFolder.lossMark + "unreadable"
     private static let slackBytes = 1 << 20
     private static let frameRecordsMax = 256
     private static let markRetryTime = Duration.seconds(4)
@@ -116,12 +118,40 @@ final class RecordLog {
         isStopped = true
         nextRewrite = folder.loop.now
         writes.finishAll()
-        // Polls miss damage that keeps the file's size, and the memory may have the only good copy.
-        if file != nil {
-            let survey = RecordSurvey(of: folder.path())
-            if survey.damagedBytes != nil { takeNow(survey) }
-        }
+        if file != nil { verifyFile() }
         advance()
+    }
+
+    /// Polls miss damage that keeps the file's size, and the memory may have the only good copy.
+    private func verifyFile() {
+        let isOwn = expectation?.holds(in: folder.path()) == true
+        let survey = RecordSurvey(of: folder.path())
+        switch survey.finding {
+        case .unreadable where isOwn: replaceUnreadableFile()
+        case .read(_, let contents, _) where isOwn && !contents.isDamaged: break
+        default: takeNow(survey)
+        }
+    }
+
+    /// The file can't be copied, so it moves aside once the disk has the new one.
+    private func replaceUnreadableFile() {
+        let old = ProgramEnvironment.realPath(path) ?? path
+        let kept = old + Self.unreadableSuffix
+        let bytes = RecordFile.bytes(of: replica.map, marker: marker, isSubstitute: areRulesLost)
+        do throws(SystemError) {
+            try FileContents.replace(old, with: bytes) {
+                FileContents.move(old, to: kept)
+                return FileAccess.isMissing(old)
+            }
+        } catch {
+            return leaveAlone(error.description)
+        }
+        folder.log.error(.server, "the file of records is unreadable; wrote it again from memory") {
+            $0.field("file", path)
+            $0.field("kept_as", kept)
+            $0.field("hint", "check the disk")
+        }
+        takeNow(RecordSurvey(of: folder.path()))
     }
 
     // MARK: Reading
