@@ -79,6 +79,11 @@ public enum OwnerRecords {
 
     public static func forget(_ invite: User.Invite, of user: UInt64) -> RecordChange { .delete(UserFact.invite(invite.id).key(of: user)) }
 
+    package static func isSuspension(_ key: RecordKey) -> Bool {
+        guard key.kind == .userFact, let user = UInt64(key.name.prefix { $0 != " " }, radix: 16) else { return false }
+        return key == UserFact.suspended.key(of: user)
+    }
+
     /// Devices of this enrolment token have names that start with the word.
     public static func fleetKey(word: String, enrolment: String) -> RecordKey { RecordKey(.fleet, "\(word) \(enrolment)") }
 

@@ -34,7 +34,7 @@ final class GuardTable: NodeFeature {
     private let readiness: Readiness
 
     /// Other settings that decide who gets in. A node that can't apply a change of them closes all endpoints.
-    private static let accessKeys = [
+    static let accessKeys = [
         "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
     ]
     private static let followedKinds = GiftLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField, .formerTenant])

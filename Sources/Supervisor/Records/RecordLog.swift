@@ -34,6 +34,10 @@ final class RecordLog {
     private var mark = RuleMark() {
         didSet { if mark.areRulesLost != oldValue.areRulesLost { lossChanged() } }
     }
+    /// Whether this run has had a record with a guard.
+    private var hasGuards = false
+    /// Whether this run has lacked records that the node once had.
+    private(set) var wasIncomplete = false
     /// Whether the file says that it stands in for lost records.
     private var isSubstitute = false
     private let polls: DiskQueue
@@ -171,6 +175,7 @@ final class RecordLog {
         isPollOutdated = true
         if exchange(&directory, with: survey.directory) != survey.directory { mark.folderChanged() }
         mark.observe(survey.mark, beside: survey.copy)
+        if areRulesLost || survey.copy == .incomplete && replica.map.isEmpty { wasIncomplete = true }
         if survey.copy != .unchanged { forgetFile() }
         switch survey.finding {
         case .unchanged: break
@@ -178,6 +183,7 @@ final class RecordLog {
         case .unreadable(let reason): leaveAlone(reason)
         case .read(let bytes, let contents, let opened):
             if let copyFailure { leaveAlone(copyFailure) } else { adopt(bytes, contents, opened) }
+            noteGuards(in: contents.map.all)
             replica.load(contents.map)
         }
     }
@@ -215,7 +221,10 @@ final class RecordLog {
     func append(_ records: [Record], isKept: Bool) -> String? {
         let frame = RecordFile.frame(records, marker: marker)
         let reason = write(frame)
-        if reason == nil || isKept { tail? += frame }
+        if reason == nil || isKept {
+            tail? += frame
+            noteGuards(in: records)
+        }
         if reason != nil, isKept { isBehind = true }
         if reason == nil, records.count > max(Self.frameRecordsMax, replica.map.count / 8) { wantsRewrite = true }
         return reason
@@ -254,7 +263,11 @@ final class RecordLog {
         refresh()
     }
 
-    private var needsMark: Bool { mark.needsWrite(hasRules: replica.map.count(of: .rule) > 0) }
+    private func noteGuards(in records: [Record]) {
+        if !hasGuards { hasGuards = records.contains(where: \.holdsGuard) }
+    }
+
+    private var needsMark: Bool { mark.needsWrite(hasRules: hasGuards) }
 
     private func advance() {
         guard writes.isIdle else { return }

@@ -1,6 +1,6 @@
 // Ends a loss of rules once a peer has supplied them.
 //
-// A finished pull is not enough: the peer may have started on an empty disk. So the peer must also prove that it holds a rule.
+// A finished pull is not enough: the peer may have started on an empty disk. So the peer must also prove that it holds a guard.
 
 import PikoRecords
 
@@ -10,7 +10,7 @@ final class RuleRecovery {
     private let replica: Replica
     private let log: RecordLog
     private var asked: Set<String> = []
-    /// The rules that this node has written since the loss. Every peer has them, so they prove nothing.
+    /// The guards that this node has written since the loss. Every peer has them, so they prove nothing.
     private var rewritten: Set<RecordKey> = []
 
     init(replica: Replica, log: RecordLog) {
@@ -22,13 +22,13 @@ final class RuleRecovery {
 
     func noteWrite(_ changes: [RecordChange]) {
         guard log.areRulesLost else { return }
-        rewritten.formUnion(changes.map(\.key).filter { $0.kind == .rule })
+        rewritten.formUnion(changes.map(\.key).filter(\.mayGuard))
     }
 
     func askPeers() {
         guard log.areRulesLost else { return rewritten.removeAll() }
-        // A removed rule counts too, and its tombstone never expires.
-        let rules = replica.map.all.filter { $0.key.kind == .rule && !rewritten.contains($0.key) }
+        // A removed guard counts too, because its mark stays.
+        let rules = replica.map.all.filter { $0.mayHaveGuarded && !rewritten.contains($0.key) }
         if rules.isEmpty { return }
         for peer in replica.peers where replica.hasEverything(of: peer) {
             guard asked.insert(peer.name).inserted else { continue }
