@@ -4,7 +4,7 @@ package import PikoConfig
 internal import PikoReactor
 
 /// Files that have been written. Root writes them as the folder's owner.
-package struct FolderChange {
+package struct FolderChange: Sendable {
     private let folder: String
     private var former: [(path: String, bytes: [UInt8]?)] = []
     private var newFolders: [String] = []

@@ -26,11 +26,25 @@ final class SettingsEditor {
         }
     }
 
+    /// What came of following the cluster's settings.
+    enum Following {
+        case done
+        case failed(String)
+        /// Another change came first, and the files are as they were.
+        case postponed
+    }
+
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let reloader: () -> Reloader
     private(set) var isBusy = false
+    /// Whether `shared.yaml` is known to hold nothing that incomplete records lack, or has a copy.
+    private var isSharedFileSafe = false
+    /// Whether a thread writes the cluster's settings, or takes them back.
+    private var isWriting = false
     private lazy var queue = DiskQueue(parts.disk)
+    /// The next reload must not begin inside the last step of this one.
+    private lazy var opener = CallbackTimer(parts.loop) { [unowned self] in lifecycle.gate.open() }
 
     private static let pause = Duration.milliseconds(50)
     private static let pausesMax = 200
@@ -86,6 +100,64 @@ final class SettingsEditor {
         parts.state.runAsOwner(on: queue, at: path, { [files] in work(files) }, then: done)
     }
 
+    // MARK: Following the cluster, while the loop goes on
+
+    /// Writes the files on a thread, and reloads. Operators' reloads and upgrades wait until then.
+    func follow(with files: [String: [UInt8]], then done: @escaping (Following) -> Void) {
+        guard mayReload else { return done(.postponed) }
+        opener.cancel()
+        lifecycle.gate.close()
+        let finish = { [self] (outcome: Following) in
+            isWriting = false
+            opener.schedule(after: .zero)
+            done(outcome)
+        }
+        isWriting = true
+        keepSharedFile(before: files) { [self] obstacle in
+            if let obstacle { return finish(.failed(obstacle)) }
+            inspect { own in
+                Result { () throws(ConfigError) in try FolderChange(writing: files, in: own.folder) }
+            } then: { [self] written in
+                switch written {
+                case .success(let change): reload(after: change, then: finish)
+                case .failure(let error): finish(.failed(error.message))
+                }
+            }
+        }
+    }
+
+    private func reload(after change: FolderChange, then done: @escaping (Following) -> Void) {
+        let undo = { [self] (outcome: Following) in inspect({ _ in change.undo() }, then: { _ in done(outcome) }) }
+        guard mayReload else { return undo(.postponed) }
+        reloader().reload(followsCluster: true) { outcome in
+            if let failure = outcome.failure { undo(.failed(failure)) } else { done(.done) }
+        }
+    }
+
+    /// The node ends, so the loop waits for files that are being written.
+    func finishWriting() {
+        if isWriting { queue.finishAll() }
+    }
+
+    /// The records have the settings of `shared.yaml`.
+    func recordsMatchFiles() { isSharedFileSafe = parts.records.log.wasIncomplete }
+
+    /// After a loss of records, `shared.yaml` may be the only copy of applied settings. `done` gets the reason why it can't be kept.
+    private func keepSharedFile(before files: [String: [UInt8]], then done: @escaping (String?) -> Void) {
+        guard parts.records.log.wasIncomplete, !isSharedFileSafe else { return done(nil) }
+        inspect {
+            $0.sharedFile(replacedBy: files)
+        } then: { [self] old in
+            guard let old else { return done(nil) }
+            guard let bytes = try? old.contents() else { return done(old.failure?.description) }
+            let message: StaticString = "replacing shared settings that the records may have lost"
+            parts.state.setAside(bytes, of: StoredSettings.sharedName, message, on: queue) { [self] obstacle in
+                isSharedFileSafe = obstacle == nil
+                done(obstacle)
+            }
+        }
+    }
+
     // MARK: Steps of a reload, for which the loop waits
 
     func read() throws(ConfigError) -> StoredSettings { try files.read() }
@@ -97,7 +169,10 @@ final class SettingsEditor {
 
     /// `done` gets the reason if the reload failed. `movesGossip`: the caller moves the gossip port afterwards.
     func reload(with files: [String: [UInt8]], movesGossip: Bool = false, _ done: @escaping (String?) -> Void) throws(ConfigError) {
+        var obstacle: String?
+        keepSharedFile(before: files) { obstacle = $0 }
         queue.finishAll()
+        if let obstacle { throw ConfigError(obstacle) }
         let change = try FolderChange(writing: files, in: parts.state.path())
         reloader().reload(movesGossip: movesGossip, followsCluster: true) { outcome in
             if outcome.failure != nil { change.undo() }

@@ -50,8 +50,16 @@ struct SettingsFiles: Sendable {
     /// Removes the copies that no setting names. Returns the node's own keys that differ from `shared`, or nil if they can't be read.
     func tidy(for shared: SettingsBundle) -> [String]? {
         guard let stored = try? read() else { return nil }
-        stored.removeUnusedFiles()
+        // A kept copy of the settings may name other files.
+        if !StateFolder.hasCopy(of: StoredSettings.sharedName, in: folder) { stored.removeUnusedFiles() }
         return (try? stored.ownSharedPart()).map { SharedKeys.differences(own: $0, shared: shared) }
+    }
+
+    /// The node's `shared.yaml`, if writing these files would replace it by another one.
+    func sharedFile(replacedBy files: [String: [UInt8]]) -> FileCopy? {
+        guard let new = files[StoredSettings.sharedName] else { return nil }
+        let old = FileCopy(reading: "\(folder)/\(StoredSettings.sharedName)", bytesMax: ConfigFile.bytesMax)
+        return old.isMissing || (try? old.contents()) == new ? nil : old
     }
 
     private func has(_ bytes: [UInt8], as name: String) -> Bool {

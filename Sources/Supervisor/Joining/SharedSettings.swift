@@ -22,6 +22,8 @@ final class SharedSettings: NodeFeature {
     private(set) var failure: String?
     var failureChanged: () -> Void = {}
     private var known: SettingsRecords?
+    /// Whether a loss of records has kept the node from following them.
+    private var awaitsRecovery = false
     private var differences: [String] = []
     private var since = StateFolder.now
     /// Those who wait for the outcome of the next attempt to follow the record.
@@ -70,6 +72,7 @@ final class SharedSettings: NodeFeature {
     func stop() {
         timer.take()?.cancel()
         adminAccess.stop()
+        editor.finishWriting()
     }
 
     func configurationChanged() { timer?.schedule(after: .seconds(1)) }
@@ -86,7 +89,7 @@ final class SharedSettings: NodeFeature {
 
     func recordsStateChanged() {
         releaseIfCurrent()
-        if parts.ports.holdsTraffic { timer?.schedule(after: .zero) }
+        if parts.ports.holdsTraffic || awaitsRecovery { timer?.schedule(after: .zero) }
     }
 
     func objection(toProgram report: JSONValue) -> String? {
@@ -144,8 +147,6 @@ final class SharedSettings: NodeFeature {
 
     /// Concurrent writes leave a base that lacks one of them.
     private func repairBase() {
-        // A node with an empty disk would take the new base for its first copy of the records, and serve without rules.
-        guard !parts.records.log.areRulesLost else { return }
         guard parts.records.progress != .catchingUp, recorded?.isBaseCurrent(hasBarrier: hasRules) == false else { return }
         if let changes = try? changes(for: [:]) { parts.records.write(changes, isBestEffort: true) }
     }
@@ -174,6 +175,8 @@ final class SharedSettings: NodeFeature {
     /// A starting node serves only once it has caught up, and has applied the settings that it missed.
     private func releaseIfCurrent() {
         guard parts.ports.holdsTraffic, parts.records.progress != .catchingUp else { return }
+        // After a loss, the node's files count, and `GuardTable` refuses the visitors.
+        if parts.records.standing.areRulesLost { return releaseTraffic() }
         if parts.records.value(Self.key) == nil || !editor.isBusy && (try? current()).map(isInForce) == true { releaseTraffic() }
     }
 
@@ -183,6 +186,9 @@ final class SharedSettings: NodeFeature {
             timer?.schedule(after: .milliseconds(50))
             return
         }
+        // The records may be older than the node's files. And a node with an empty disk would take a repaired base for its first copy.
+        awaitsRecovery = parts.records.log.areRulesLost
+        if awaitsRecovery { return answerDuringLoss() }
         repairBase()
         timer?.schedule(after: Self.retryTime)
         // Whoever asks from now on may mean newer records.
@@ -204,17 +210,35 @@ final class SharedSettings: NodeFeature {
         }
     }
 
+    /// Only an `apply` at this node changes its files then.
+    private func answerDuringLoss() {
+        served += exchange(&waiting, with: [])
+        editor.inspect { [bundle = recorded?.bundle] files in
+            bundle.map { files.changes(for: $0, tokenKeys: [:]) == nil } ?? false
+        } then: { [unowned self] isInForce in
+            editor.end()
+            let text = isInForce ? "" : "has lost records, and keeps its settings until it has recovered them"
+            for reply in exchange(&served, with: []) { reply(Array(text.utf8)) }
+        }
+    }
+
     private func reload(_ bundle: SettingsBundle, _ changes: Result<[String: [UInt8]]?, ConfigError>) {
-        do throws(ConfigError) {
-            guard let files = try changes.get() else { return followed(bundle, failure: nil) }
-            // Another change may have begun during the check.
-            guard editor.mayReload else {
-                timer?.schedule(after: .milliseconds(50))
-                return editor.end()
-            }
-            try editor.reload(with: files) { [unowned self] in followed(bundle, failure: $0) }
-        } catch {
+        switch changes {
+        case .failure(let error):
             report(failure: error.message)
+        case .success(nil):
+            editor.recordsMatchFiles()
+            followed(bundle, failure: nil)
+        case .success(let files?):
+            editor.follow(with: files) { [unowned self] outcome in
+                switch outcome {
+                case .done: followed(bundle, failure: nil)
+                case .failed(let reason): followed(bundle, failure: reason)
+                case .postponed:
+                    timer?.schedule(after: .milliseconds(50))
+                    editor.end()
+                }
+            }
         }
     }
 

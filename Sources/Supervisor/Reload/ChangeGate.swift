@@ -8,6 +8,8 @@ final class ChangeGate {
     /// Further work runs at once. The node then takes its new files back, and writes them again later.
     private static let waitingMax = 64
 
+    var isOpen: Bool { waiting == nil }
+
     func close() { waiting = waiting ?? [] }
 
     func open() {

@@ -150,6 +150,11 @@ final class StateFolder {
         losses.sorted { $0.key < $1.key }.map { Problem(.stateLost, .warning, since: $0.value, Self.advice($0.key)) }
     }
 
+    /// Whether the folder keeps a copy of that file. It calls the disk.
+    static func hasCopy(of name: String, in folder: String) -> Bool {
+        lossFiles(in: folder)?.contains { $0.hasPrefix("\(folder)/\(name)\(lossMark)") } ?? true
+    }
+
     /// Nil if the folder can't be listed.
     private static func lossFiles(in folder: String) -> [String]? {
         do throws(SystemError) {
@@ -196,11 +201,13 @@ final class StateFolder {
                 "was missing and has been created anew, so earlier invites no longer work here (all nodes need the same file)"
             case "revoked.yaml": "was missing and has been created empty, so revoked tokens may work again"
             case RecordFile.name: "was damaged, so users, rules, revocations and certificates may be missing unless another node has them"
+            case StoredSettings.sharedName: "was replaced after records were lost, so applied settings may be missing"
             case StateFormat.leases.name: "was damaged, so other endpoints may claim the hosts and ports that it held"
             case StateFormat.usage.name: "was damaged or came from another run, so its totals are not counted"
             case StateFormat.tenantNames.name: "was damaged or came from another run, so a domain may have changed its tenant"
             default: "was damaged, so some of its entries may be missing"
             }
-        return VisibleText.escaping("\(name) \(what); restore it from a backup or accept the loss, then remove \(file)")
+        let cure = name == StoredSettings.sharedName ? "run piko server apply on the copy, in its folder," : "restore it from a backup"
+        return VisibleText.escaping("\(name) \(what); \(cure) or accept the loss, then remove \(file)")
     }
 }
