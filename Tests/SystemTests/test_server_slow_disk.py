@@ -7,7 +7,7 @@ import re
 import shutil
 import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
@@ -324,9 +324,125 @@ def test_changed_files_take_effect_in_time_on_a_slow_disk(disk, joined, tenants)
 
 def test_a_hung_sync_of_the_records_is_named(disk, joined):
     (node,) = joined(1).nodes
+    node.server.expected_errors.append("cannot store records")
     with ThreadPoolExecutor() as pool, disk.hung("syncs"):
         pool.submit(piko, "rules", "add", "web", "--require-token", *node.control)
         wait_for_problem(node, node.state / "records")
         assert node.get("other").status == 502
     wait_until(lambda: not hung_paths(node), DEADLINE, lambda: hung_paths(node), 0.3)
     assert node.get("web").status == 401
+
+
+def test_a_second_change_stays_away_from_a_stalled_disk(disk, joined, share, monkeypatch):
+    """Such a disk still answers looks at the folder from memory."""
+    cluster = joined(1)
+    node = cluster.nodes[0]
+    with monkeypatch.context() as patch:
+        patch.delitem(programs.ENVIRONMENT, "LD_PRELOAD")
+        other = cluster.join()
+    node.server.expected_errors.append("cannot store records")
+    api = admin(node)
+    share(node, node.invite("bob"), "bob")
+    with ThreadPoolExecutor() as pool:
+        # The first append must get through, also if another file's sync is waiting already.
+        with disk.hung("syncs"):
+            first = pool.submit(api.send, "POST", "users/carol/invites", {})
+            wait_for_problem(node, node.state / "records")
+            (disk.folder / "next").symlink_to("journal")
+            (disk.folder / "next").rename(disk.folder / "hung")
+            assert f"{node.state} does not respond" in api.send("POST", "users/dave/invites", {}).body.decode()
+            assert f"{node.state} does not respond" in piko("users", "revoke", "bob", *other.control).stderr
+            wait_until(lambda: node.get("bob").status != 200, DEADLINE, every=0.1)
+            assert node.ask_admin("/ready").status == 200 and not first.done()
+        assert first.result().status == 201
+    wait_until(lambda: api.send("POST", "users/zoe/invites", {}).status == 201, DEADLINE, every=0.3)
+    assert other.server.stop() == 0
+    node.server.kill()
+    node.start(*cluster.first_words)
+    assert api.names("users") == ["carol", "zoe"]
+
+
+@pytest.mark.parametrize("step", ["reload", "upgrade", "stop"])
+def test_a_node_serves_while_it_writes_shared_settings(disk, joined, step):
+    first, second = joined(2).nodes
+    shared = second.state / "shared.yaml"
+    with ThreadPoolExecutor() as pool:
+        with disk.hung(f"{shared}.new"):
+            applying = pool.submit(first.apply, {"proxy": {"timeout": "47s"}})
+            wait_for_problem(second, f"{shared},")
+            waiting = pool.submit(second.server.stop, timeout=DEADLINE) if step == "stop" else pool.submit(second.run, step)
+            if step != "stop":
+                assert second.get("other").status == 502
+            assert not wait([waiting], timeout=1).done
+        applying.result()
+        if step == "stop":
+            assert waiting.result() == 0
+            second.start()
+        else:
+            assert waiting.result().returncode == 0, waiting.result().stderr
+    assert "47s" in shared.read_text() and not list(second.state.glob("shared.yaml.*"))
+    assert "shared settings" not in json.dumps(second.status("problems"))
+
+
+def test_a_reload_leaves_a_dead_mount_behind(disk, joined, tmp_path):
+    def settings(folder):
+        tls = {"cert": str(folder / "wildcard"), "key": str(folder / "key")}
+        return {
+            "server": {"revoked_tokens_file": str(folder / "revoked")},
+            "upstream": {"tenants_dir": str(folder / "tenants")},
+            "admin": {"tls": tls, "auth": {"hmac_secret_key_file": str(folder / "admin.key")}},
+        }
+
+    def use(folder):
+        cluster.config.write_text(json.dumps(settings(folder)))
+        succeeds("server", "reload", *node.control)
+
+    cluster = joined(1)
+    (node,) = cluster.nodes
+    mount, local = tmp_path / "mount", tmp_path / "local"
+    for folder in mount, local:
+        (folder / "tenants").mkdir(parents=True)
+        add_tenant(folder / "tenants", "acme")
+        (folder / "revoked").write_text("- jti: first\n")
+        (folder / "admin.key").write_text(KEY)
+        for name in "wildcard", "key":
+            shutil.copy(cluster.folder / name, folder)
+
+    def hung():
+        return succeeds("server", "status", "problems", *node.control)
+
+    use(mount)
+    with disk.hung(mount):
+        names = ["tenants", "revoked", "admin.key", "wildcard"]
+        wait_until(lambda: (said := hung()) and all(str(mount / name) in said for name in names), DEADLINE, hung, 0.5)
+        use(local)
+        mark = node.server.mark()
+        (local / "tenants/acme.yaml").unlink()
+        (local / "revoked").write_text("- jti: stolen\n")
+        (local / "admin.key").write_text(KEY + "rotated")
+        renew_certificate(cluster)
+        shutil.move(shutil.copy(cluster.folder / "wildcard", local / "draft"), local / "wildcard")
+        for effect in "tenants updated", "revoked tokens has changed", "keys for tokens have changed", "certificates read again":
+            node.server.wait_log(effect, after=mark)
+        wait_until(lambda: b"stolen" in (node.state / "records").read_bytes(), DEADLINE, node.server.tail, 0.1)
+        wait_until(lambda: str(mount) not in hung(), DEADLINE, hung, 0.5)
+
+
+@abilities.INSPECTION.needed
+@abilities.PROGRAMS["strace"].needed
+def test_an_apply_on_a_slow_disk_succeeds_and_syncs_nothing_on_another_nodes_loop(disk, joined, tmp_path):
+    first, second = joined(2).nodes
+    (tmp_path / "fleet.key").write_text(succeeds("token", "key"))
+    wiki = {"match": "wiki", "access": {"allow": ["192.0.2.0/24"]}}
+    settings = {"fleet": {"key_file": [str(tmp_path / "fleet.key")]}, "endpoints": [wiki]}
+    words = ["strace", "-y", "-o", tmp_path / "trace", "-e", "trace=fsync,fdatasync", "-p", str(second.server.pid)]
+    with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as tracer:
+        try:
+            if "attached" not in tracer.stderr.readline():
+                pytest.skip("strace can't attach")
+            with disk.slow():
+                done = first.apply(settings)
+        finally:
+            tracer.terminate()
+    assert done.returncode == 0, done
+    assert second.get("wiki").status == 403 and "sync(" not in (tmp_path / "trace").read_text()

@@ -1,6 +1,6 @@
 /* A preloaded disk whose faults a test switches with two symbolic links.
  * While $PIKO_TEST_SLOW exists, each sync takes a second. Calls on paths that start with the target of $PIKO_TEST_HUNG wait.
- * If that target is "syncs", all syncs wait. */
+ * If that target is "syncs", all syncs wait. If it is "journal", so do writes in place, as on a stalled ext4. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdlib.h>
@@ -23,6 +23,7 @@ static void wait_if_slow(void) {
     const char *link = getenv("PIKO_TEST_SLOW");
     char target;
     wait_while_hung("syncs");
+    wait_while_hung("journal");
     if (link != NULL && readlink(link, &target, 1) > 0) sleep(1);
 }
 
@@ -34,6 +35,11 @@ int fsync(int file) {
 int fdatasync(int file) {
     wait_if_slow();
     return NEXT(fdatasync)(file);
+}
+
+ssize_t pwrite(int file, const void *bytes, size_t count, off_t offset) {
+    wait_while_hung("journal");
+    return NEXT(pwrite)(file, bytes, count, offset);
 }
 
 int open(const char *path, int flags, unsigned mode) {
