@@ -71,7 +71,8 @@ import Testing
         ("socks5://u:x@s3cret/x", false), ("s3cret", false),
     ])
     func aRefusalNamesTheProxyButNoPassword(text: String, hasAddress: Bool) {
-        let message = #expect(throws: SettingError.self) { try OutboundProxy(url: text) }?.message ?? ""
+        let error = #expect(throws: SettingError.self) { try OutboundProxy(url: text) }
+        let message = error?.message ?? ""
         #expect(message.hasSuffix("; the proxy is p:1") == hasAddress && !message.contains("s3cret"), "\(message)")
     }
 }
