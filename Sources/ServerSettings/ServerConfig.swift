@@ -509,6 +509,8 @@ public enum ControlSocketPath {
 }
 
 private func isForWorkers(key: String, value: String) -> Bool {
+    // Workers don't use it, and those up to 0.9.0 refuse this default.
+    if key == "cluster.ready_timeout", value == "auto" { return false }
     // Workers up to 0.7.0 refuse this default.
     if key == "upstream.direct.max_idle_per_node", value == "0" { return false }
     // Workers up to 0.9.0 refuse this one.
