@@ -290,7 +290,7 @@ func refusal<Value: Configuration>(
         expected.cluster.id = "blue"
         expected.cluster.join = ["10.0.0.7", "piko.example.com:9"]
         expected.cluster.joinTimeout = .seconds(9)
-        expected.cluster.readyTimeout = .seconds(8)
+        expected.cluster.readyTimeout = ReadyTimeout(.seconds(8))
         expected.upstream.host = "agents.test"
         expected.proxy.passthrough = .on
         expected.cluster.abortsIfJoinFails = false
