@@ -15,9 +15,7 @@ extension ServerConfig {
         /// Addresses, or names that may stand for many, each with a port or without.
         public var join: [String] = []
         public var joinTimeout = Duration.seconds(60)
-        public var readyTimeout = Duration.seconds(5)
-        /// Whether `joinTimeout` replaces `readyTimeout` for a node without records. A domain sets it, unless `ready_timeout` is given.
-        var emptyNodeAwaitsJoin = false
+        public var readyTimeout = ReadyTimeout()
         public var abortsIfJoinFails = true
         public var gossip = Gossip()
 
@@ -29,15 +27,11 @@ extension ServerConfig {
             cluster.join = new.join
             cluster.joinTimeout = new.joinTimeout
             cluster.readyTimeout = new.readyTimeout
-            cluster.emptyNodeAwaitsJoin = new.emptyNodeAwaitsJoin
             cluster.abortsIfJoinFails = new.abortsIfJoinFails
             cluster.gossip.secretKeys = new.gossip.secretKeys
             cluster.gossip.secretKeyFiles = new.gossip.secretKeyFiles
             return cluster
         }
-
-        /// How long a starting node waits for a node of `join` before it serves anyway.
-        public func readinessWait(hasRecords: Bool) -> Duration { emptyNodeAwaitsJoin && !hasRecords ? joinTimeout : readyTimeout }
 
         /// The addresses to join, each with its port; `port` is for those that name none.
         public func joinAddresses(defaultPort port: UInt16) -> [BindAddress] {
@@ -104,11 +98,10 @@ extension ServerConfig.Cluster {
                 "join_timeout", \.joinTimeout, check: Rule.positive,
                 "How long to keep trying to reach a node in cluster.join at startup."),
             Setting(
-                "ready_timeout", \.readyTimeout, check: Rule.notNegative,
+                "ready_timeout", \.readyTimeout,
                 """
-                How long a starting node waits for a node in cluster.join before it reports ready anyway. With server.domain, the \
-                default for a node without records is cluster.join_timeout. Use that value too if the DNS name also lists nodes that \
-                are not ready yet.
+                How long a starting node waits for a node in cluster.join before it reports ready anyway. auto is 5s, or \
+                cluster.join_timeout with a domain and no records. Use that much if the DNS name also lists nodes that are not ready.
                 """),
             Setting(
                 "abort_if_join_fails", \.abortsIfJoinFails,

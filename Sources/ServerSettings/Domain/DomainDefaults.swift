@@ -112,7 +112,6 @@ public struct DomainDefaults {
         if config.proxy.tls.isEnabled, !given.has("proxy.tls.client.server_name") {
             config.proxy.nodeTLS.serverName = "\(ServerDomain.clientLabel).\(config.server.domain)"
         }
-        config.cluster.emptyNodeAwaitsJoin = !given.has("cluster.ready_timeout")
         let gossip = config.cluster.gossip
         guard gossip.secretKeys.isEmpty, gossip.secretKeyFiles.isEmpty else { return }
         if !given.has("cluster.gossip.bind_addr") { config.cluster.gossip.bindAddress.host = "127.0.0.1" }

@@ -231,7 +231,10 @@ final class Cluster {
         if isDraining != owner.isLeaving { setDraining(owner.isLeaving) }
         handle(.timer)
         book.start()
-        let readyTimeout = config.cluster.readinessWait(hasRecords: records.isInUse)
+        var readyTimeout = config.cluster.readyTimeout.usual
+        if !config.server.domain.isEmpty, !records.isInUse {
+            readyTimeout = config.cluster.readyTimeout.forEmptyNode(joinTimeout: config.cluster.joinTimeout)
+        }
         join.start(timeout: config.cluster.joinTimeout, readyTimeout: readyTimeout, isNeeded: config.cluster.abortsIfJoinFails)
         rebalance?.start()
     }

@@ -59,7 +59,7 @@ final class ClusterJoin {
 
     /// Begins. `timeout`: the time to the first join. `readyTimeout`: how long readiness waits for it. `isNeeded`: the node exits without
     /// a join, so the failure must not make it ready.
-    func start(timeout: Duration, readyTimeout: Duration = ServerConfig.Cluster().readyTimeout, isNeeded: Bool = false) {
+    func start(timeout: Duration, readyTimeout: Duration = ReadyTimeout().usual, isNeeded: Bool = false) {
         timer = CallbackTimer(loop) { [unowned self] in lookUp() }
         if state == .joining {
             let limit = CallbackTimer(loop) { [unowned self] in

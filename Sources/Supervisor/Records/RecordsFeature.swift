@@ -131,7 +131,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         announceSoon()
     }
 
-    private var searchTime: Duration { min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout) }
+    private var searchTime: Duration { min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout.usual) }
 
     private func reasonToWait(_ standing: RecordStore.Standing) -> FirstCopyWait.Reason? {
         let reason = factsOfEmptyStart(standing).flatMap { firstCopyWait.reason($0) }
