@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct CapabilityTests {
     @Test func releasedMarksKeepTheirPlaces() {
-        #expect(Release.markedVersion == BuildInfo.version + "+disks+hosting+access+members+records+claims")
+        #expect(Release.markedVersion == BuildInfo.version + "+unattended+disks+hosting+access+members+records+claims")
     }
 
     @Test func aNodeSupportsWhatItsReleaseHad() {
@@ -18,7 +18,8 @@ import Testing
             ("0.4.0+records+claims", [.claims, .records]),
             ("0.5.0+members+records+claims", [.claims, .records, .members]),
             ("0.6.0+access+members+records+claims", [.claims, .records, .members, .access, .events]),
-            ("0.8.0+hosting+access+members+records+claims", Capability.allCases.filter { $0.release != .v9 }),
+            ("0.8.0+hosting+access+members+records+claims", Capability.allCases.filter { ![.v9, .v10].contains($0.release) }),
+            ("0.9.0+disks+hosting+access+members+records+claims", Capability.allCases.filter { $0.release != .v10 }),
             (Release.markedVersion, Capability.allCases),
             ("", Capability.allCases),
         ]
@@ -30,6 +31,12 @@ import Testing
     @Test(arguments: ["ok", "clusters", "quotas", "ports", "stored_settings", "records", "guards", "access", "agents", "usage", "udp"])
     func theTrialReportKeepsAReleasedFlag(flag: String) {
         #expect(TrialReport.own.json[flag] == .bool(true))
+    }
+
+    @Test(arguments: ["proxy.reconnect_wait", "cluster.ready_timeout"])
+    func onlyTheValueAutoNeedsACapability(key: String) {
+        #expect(Capability(sharedKey: key, texts: ["auto"]) == .automaticWaits)
+        #expect(Capability(sharedKey: key, texts: ["5s"]) == nil)
     }
 
     @Test func newerSharedKeysNeedACapability() {

@@ -175,15 +175,14 @@ def test_damage_that_keeps_the_size_is_repaired_before_the_program_ends(site, wa
 
 
 @pytest.mark.soak
-def test_a_node_that_lost_its_rules_stays_closed_after_a_rollback(site):
+def test_a_rollback_is_refused_while_the_rules_are_lost(site):
     node, old = site.node, built(VERSION_0_9_0)
     site.restart("records", "zeroed")
     site.add_rule()
-    assert node.run("upgrade", "--binary", old / "piko").returncode == 0
-    assert node.get("other").status != NO_AGENT
+    assert "while records are lost" in node.run("upgrade", "--binary", old / "piko").stderr
     (node.state / MARK).unlink()
     node.wait_status("other", NO_AGENT)
-    assert node.get("pump-a").status == GUARDED
+    assert node.run("upgrade", "--binary", old / "piko").returncode == 0 and node.get("pump-a").status == GUARDED
 
 
 @pytest.mark.soak

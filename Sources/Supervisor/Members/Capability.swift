@@ -25,6 +25,10 @@ enum Capability: CaseIterable {
     case adminHost
     /// Refuses visitors while records with rules are lost.
     case ruleMark
+    /// Keeps the shared settings and their files while records with guards are lost.
+    case lostSettings
+    /// The value `auto` of `proxy.reconnect_wait` and `cluster.ready_timeout`.
+    case automaticWaits
 
     /// The first release that has it.
     var release: Release {
@@ -35,12 +39,16 @@ enum Capability: CaseIterable {
         case .access, .events: .v6
         case .eventOptions, .tokenList, .adminHost: .v7
         case .ruleMark: .v9
+        case .lostSettings, .automaticWaits: .v10
         }
     }
 
     /// What a node needs to read this shared setting. Nil if every version with shared settings can.
-    init?(sharedKey key: String) {
+    init?(sharedKey key: String, texts: [String] = []) {
         switch key {
+        case "proxy.reconnect_wait", "cluster.ready_timeout":
+            guard texts == ["auto"] else { return nil }
+            self = .automaticWaits
         case "admin.host": self = .adminHost
         case "events.ignore", "events.format": self = .eventOptions
         case _ where key.hasPrefix("events."): self = .events
@@ -51,13 +59,13 @@ enum Capability: CaseIterable {
 
     /// Those of the settings that some versions can't read, sorted by key.
     static func needed(by values: SettingValues) -> [(key: String, capability: Capability)] {
-        values.texts.keys.sorted().compactMap { key in Capability(sharedKey: key).map { (key, $0) } }
+        values.texts.keys.sorted().compactMap { key in Capability(sharedKey: key, texts: values.texts[key] ?? []).map { (key, $0) } }
     }
 }
 
 /// A release that added capabilities: `v3` is 0.3.0. Its words are on the wire, and never change.
 enum Release: CaseIterable {
-    case v3, v4, v5, v6, v7, v9
+    case v3, v4, v5, v6, v7, v9, v10
 
     /// Follows a "+" in a node's version. A note would not do, because notes outlast a rollback.
     var mark: String {
@@ -68,6 +76,7 @@ enum Release: CaseIterable {
         case .v6: "access"
         case .v7: "hosting"
         case .v9: "disks"
+        case .v10: "unattended"
         }
     }
 

@@ -224,6 +224,9 @@ final class RecordsFeature: NodeFeature, OperationSource {
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
         if let reason = store.standing.firstCopyWait { return self.report.advice(for: reason) }
+        if store.log.areRulesLost, !TrialReport(json: report).supports(.lostSettings) {
+            return "the other version would overwrite the shared settings while records are lost; see piko server status problems"
+        }
         // Nodes write their own records again.
         guard store.log.isBehind, store.isInUse, let failure = store.log.failure else { return nil }
         return "some records are only in memory, and an upgrade would lose them: \(failure)"
