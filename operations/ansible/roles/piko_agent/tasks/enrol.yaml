@@ -2,6 +2,8 @@
   ansible.builtin.include_role:
     name: piko_server
     tasks_from: "{{ piko_agent_step }}"
+  vars:
+    piko_server_asker: "{{ inventory_hostname }}"
   loop: [survey.yaml, live.yaml]
   loop_control: {loop_var: piko_agent_step}
 

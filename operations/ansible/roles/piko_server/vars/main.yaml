@@ -1,5 +1,6 @@
+piko_server_asker: "{{ ansible_play_hosts[0] }}"
+
 # What follows from the answers to tasks/survey.yaml.
-piko_server_answers: "{{ piko_server_survey.results | selectattr('stat', 'defined') | list }}"
 piko_server_silent: "{{ groups.piko_servers | reject('in', piko_server_answers | map(attribute='item') | list) | list }}"
 piko_server_states: "{{ piko_server_answers | selectattr('stat.exists') | list }}"
 piko_server_members: "{{ piko_server_states | map(attribute='item') | list }}"
