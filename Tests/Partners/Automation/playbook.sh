@@ -226,7 +226,7 @@ upgrade() {
     eventually 'only the first node has the new version' has_versions "$version" 0.9.0 0.9.0
     check 'the later machines are untouched' test "$(on 3 piko --version) $(on 9 piko-agent --version)" = 'piko version 0.9.0 piko version 0.9.0'
 
-    cat "$work/server.yaml" >"${disk[2]}/etc/piko/server.yaml"
+    cp -p "$work/server.yaml" "${disk[2]}/etc/piko/server.yaml"
     check 'the same command finishes the upgrade' play
     eventually 'all nodes have the new version' has_versions "$version" "$version" "$version"
     check 'so has the device' grep -F "$version" <(on 9 piko-agent --version)
