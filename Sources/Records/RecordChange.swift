@@ -65,7 +65,7 @@ public enum RecordRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         switch self {
         case .olderNodes(let names): "a node runs a version without shared records; upgrade \(names.prefix(5).joined(separator: ", "))"
         case .wouldNotLast(let reason): "the change would not last: \(reason)"
-        case .catchingUp: "this node is still catching up with the cluster; try again in a few seconds"
+        case .catchingUp: "this node is still catching up with the cluster; try again, or see piko server status problems"
         case .full: "the cluster's records are at their limit; remove users or domains that you no longer need"
         case .invalid(let reason): reason
         case .ended(let key): "\(key) is revoked or removed, and cannot be changed"

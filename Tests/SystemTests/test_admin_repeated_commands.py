@@ -73,7 +73,8 @@ def test_rules_and_tenants_say_whether_they_have_changed(site):
 
 def test_users_put_makes_one_invite_and_changes_only_what_it_names(site):
     put = ["users", "put", "ada"]
-    assert "invite" not in answer(site, *put, "--dry-run")
+    planned = answer(site, *put, "--dry-run")
+    assert "invite" not in planned and planned["state"] == "offline" and not planned.get("problem")
     assert piko("users", "show", "ada", *site.control).returncode == 1
     assert succeeds(*put, "--note", "first", "--expires", "1h", *site.control).startswith("piko login ")
     created = answer(site, "users", "show", "ada")

@@ -150,6 +150,7 @@ enum UserCommands {
         var news = "\(command.name) already has these settings."
         if user.receipt.isChanged == true { news = isDryRun ? "This would add or change \(command.name)." : "Changed \(command.name)." }
         if user.state == .suspended { news += " The user stays suspended." }
+        if user.state == .expired { news += " The user's invites have expired; for a new one, run piko users invite \(command.name)." }
         return command.print(secret: nil, of: answer, news)
     }
 

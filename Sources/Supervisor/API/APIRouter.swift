@@ -152,7 +152,9 @@ final class APIRouter: NodeFeature {
     private func admit(_ sender: Caller, key: String?) throws(Refusal) -> Caller {
         if isPaused || lifecycle.isFrozen { throw Refusal(.tryAgain, "the node is being upgraded; try again") }
         // It may not know yet that a key was revoked.
-        if parts.records.progress == .catchingUp { throw Refusal(.tryAgain, "the node is catching up with the cluster; try again") }
+        if parts.records.progress == .catchingUp {
+            throw Refusal(.tryAgain, "the node is catching up with the cluster; try again, or see piko server status problems")
+        }
         guard let key else { return sender }
         guard let author = keys.author(of: key, at: .now) else {
             if refusedKeys.isDue(parts.loop.now) { audit.noteRefusedKey(id: AdminKeys.id(of: key), client: sender.address) }

@@ -50,7 +50,7 @@ struct UserOperations: OperationSource {
                 run: afterFiles { try ensure($0, .write) }),
             Operation(
                 "ensureUserDryRun", .post("users/{name}/ensure/dry-run"), for: .admin, parameters: [.ifMatch],
-                "Tell whether ensureUser would change something. Nothing changes."
+                "Tell whether ensureUser would change something. The answer has the present settings."
             ) { try ensure($0, .dryRun) },
             Operation(
                 "changeUser", .patch("users/{name}"), audit: "user.change", parameters: [.ifMatch],
@@ -156,7 +156,8 @@ struct UserOperations: OperationSource {
         let user = existing ?? User(id: 0, name: call.name, created: 0)
         let isChanged = try !change.records(for: user).isEmpty || existing == nil
         if mode == .dryRun {
-            var answer = document(user, at: call.now)
+            var answer = existing.map { document($0, at: call.now) } ?? UserDocument()
+            answer.stored.name = call.name
             answer.receipt.isChanged = isChanged
             return call.reply(answer)
         }

@@ -50,7 +50,9 @@ final class BackupSource: NodeFeature, OperationSource {
         guard let folder = ProgramEnvironment.realPath(running.stateFolder) else {
             throw ConfigError("this server has no state folder; set server.state_dir")
         }
-        guard parts.records.progress != .catchingUp else { throw ConfigError("this node is still catching up; wait until it is ready") }
+        guard parts.records.progress != .catchingUp else {
+            throw ConfigError("this node is still catching up; wait until it is ready, or see piko server status problems")
+        }
         guard parts.invocation.configPath.map(FileContents.isFileOrNothing) ?? true else {
             throw ConfigError("--config.path: is no regular file, so it can't be read again")
         }
