@@ -14,6 +14,8 @@ class Proxy:
     scheme: str = "http"
     # The company's CA, if the proxy inspects TLS. The file may appear only when the proxy starts.
     authority: Path | None = None
+    # Otherwise no agent behind it can leave a stopped node.
+    tries_every_address: bool = True
 
 
 def squid(folder, trusted, options="", lines=()):
@@ -67,7 +69,7 @@ def dante(folder, trusted):
         "socks pass { from: 0.0.0.0/0 to: 0.0.0.0/0 command: connect }",
     ]
     (folder / "danted.conf").write_text("\n".join(settings) + "\n")
-    return Proxy(["danted", "-f", folder / "danted.conf", "-p", folder / "danted.pid"], scheme="socks5")
+    return Proxy(["danted", "-f", folder / "danted.conf", "-p", folder / "danted.pid"], scheme="socks5", tries_every_address=False)
 
 
 PROXIES = {"squid": squid, "inspection": inspecting_squid, "mitmproxy": mitmproxy, "dante": dante}
