@@ -107,16 +107,22 @@ build() {
     # A customer's agent shares a machine with a node.
     on 1 piko tenants token acme >"$folder/acme.token" 2>/dev/null
     state >"$work/state"
-    edit 's/^      fleet:/      proxy: {timeout: 5m}\n&/; s/^      ada: .*/&\n      bob: {note: "Bob'\''s second laptop", max_endpoints: 3}/'
+    edit "s|^      fleet:|      login: {host: login.$domain, keys: ['$(openssl rand -hex 32)'], \
+        providers: [{id: work, issuer: 'https://10.77.0.100:1', client_id: piko}]}\n&|"
+    edit "s/^      ada: .*/&\n      bob: {note: \"Bob's \$HOME\", max_endpoints: 3}/; s/, without_tenant: true//"
+    edit 's/^      pump-\*: .*/&\n      ada-shop: {allow_domain: [example.com]}/'
     edit 's/^      pump-\*: .*/&\n      ada-wiki: {allow_ip: [203.0.113.0\/24, 198.51.100.7]}/; s/acme: {/&limits: {max_tunnels: 20}, /'
     edit "s|^    pump-1.example.com:|&\n    gateway-1.example.com: {piko_agent_fleet: null, piko_agent_settings: {connect: {tenant_id: acme}},\
         piko_agent_listeners: [{endpoint_id: web, addr: 3000}], piko_agent_token: \"{{ lookup('file', 'acme.token') }}\"}|"
+    refused 'no agent starts in a run that sets no rules' 'Add one server' play --limit pump-1.example.com
     check '--check with new settings, a rule, a user and an agent' play --check --limit gateway-1.example.com
     changed_only gateway-1
-    check 'it names all four changes of the cluster' test "$(grep -A1 '^TASK.*Run piko' <<<"$said" | grep -c ^changed)" = 4
+    check 'it names all five changes of the cluster' test "$(grep -A1 '^TASK.*Run piko' <<<"$said" | grep -c ^changed)" = 5
     check 'and makes none' same_state
     check 'a run makes them' play --limit gateway-1.example.com -vvv --diff
-    check 'bob has his note' grep -q "Bob's second laptop" <(on 2 piko users show bob)
+    check 'it sets rules before it replaces settings' grep -q 'rules set' <(grep -m 1 '^TASK.*Run piko' <<<"$said")
+    check 'a rule has got its new provider' grep -q ada-shop <(on 2 piko rules list)
+    check 'bob has his note' grep -qF "Bob's \$HOME" <(on 2 piko users show bob)
     check "the customer's agent is online" grep -q acme <(on 2 piko tenants list --state online)
     check 'no log has a secret' keeps_secrets
     edit '/piko_agent_fleet: null/d'
@@ -191,7 +197,9 @@ build_earlier_cluster() {
     check 'the first serves' on 1 piko server setup --domain "$domain" "${flags[@]}"
     for n in 2 3; do check "node $n joins" on "$n" sh -c "$(on 1 piko server invite-node 2>/dev/null) ${flags[*]}"; done
     check 'it has a rule' on 1 piko rules add 'pump-*' --require-token --without-tenant
-    check 'and a fleet' on 1 piko server apply - <<<"fleet: {key: ['$(cat "$folder/fleet.key")']}"
+    cp "$folder/fleet.key" "${disk[1]}/root"
+    check 'and a fleet' on 1 piko server apply - <<<'fleet: {key_file: [/root/fleet.key]}'
+    edit 's/^      fleet:/&\n        key_file: null/'
     check 'the device has 0.9.0' on 9 sh -c 'dpkg --install /root/piko-agent_*.deb'
     on 1 piko fleet key --prefix pump | on 9 install -g piko-agent -m 0640 /dev/stdin /etc/piko/enrol.token
     printf '%s\n' "connect: {url: 'https://$domain'}" 'enrol: {token_file: /etc/piko/enrol.token}' 'state_dir: /var/lib/piko-agent' \

@@ -15,5 +15,6 @@ piko_agent_token: null
 piko_agent_enrolment_token: null
 
 # A fleet's prefix. If the device has no enrolment token, a member of piko_servers makes one.
-# Its ID, for piko fleet stop-enrolment, is the first 24 characters of the device's inventory name, as in pump-1-example-com.
+# Its ID, for piko fleet stop-enrolment, is the device's inventory name, as in pump-1-example-com. Beyond 24 characters, it is
+# the first 15, a hyphen, and the first 8 digits of the name's SHA-1.
 piko_agent_fleet: null

@@ -11,7 +11,8 @@
   ansible.builtin.command:
     argv: "{{ ['piko', 'fleet', 'key', '--prefix', piko_agent_fleet, '--jti', id] + (['--tenant-id', tenant] if tenant else []) }}"
   vars:
-    id: "{{ (inventory_hostname | lower | regex_replace('[^a-z0-9]+', '-'))[:24] | trim('-') }}"
+    words: "{{ inventory_hostname | lower | regex_replace('[^a-z0-9]+', '-') | trim('-') }}"
+    id: "{{ words if words | length <= 24 else words[:15] | trim('-') ~ '-' ~ (inventory_hostname | hash('sha1'))[:8] }}"
     tenant: "{{ piko_agent_config.connect.tenant_id | default('') }}"
   delegate_to: "{{ piko_server_live }}"
   no_log: true

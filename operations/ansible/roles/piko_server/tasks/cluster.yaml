@@ -1,3 +1,13 @@
+# Rules come first, so that a guard can move from the settings to a rule without a gap. A rule with a login may still lack its provider.
+# The loops name only keys, because Ansible logs each item.
+- name: Set the rules
+  ansible.builtin.include_tasks: put.yaml
+  vars:
+    piko_server_command: rules set {{ item | quote }}
+    piko_server_options: "{{ piko_server_rule_defaults | combine(piko_server_rules[item]) }}"
+    piko_server_may_fail: "{{ item in piko_server_login_rules }}"
+  loop: "{{ piko_server_rules | list }}"
+
 - name: Apply the shared settings
   ansible.builtin.include_tasks: put.yaml
   vars:
@@ -5,13 +15,13 @@
     piko_server_file: "{{ piko_server_settings_without_fleet }}"
   when: piko_server_settings_without_fleet | length > 0
 
-# The loops name only keys, because Ansible logs each item.
-- name: Set the rules
+- name: Set the rules with a login again
   ansible.builtin.include_tasks: put.yaml
   vars:
     piko_server_command: rules set {{ item | quote }}
-    piko_server_options: "{{ piko_server_rules[item] }}"
-  loop: "{{ piko_server_rules | list }}"
+    piko_server_options: "{{ piko_server_rule_defaults | combine(piko_server_rules[item]) }}"
+  loop: "{{ piko_server_login_rules }}"
+  when: not ansible_check_mode
 
 # After the rules, because the fleet's key lets the devices of a lost cluster in again.
 - name: Apply the fleet's settings
@@ -60,3 +70,7 @@
   loop: "{{ nodes | selectattr('state', 'in', ['unreachable', 'stopped']) | selectattr('gossip_addr', 'in', taken) | list }}"
   loop_control: {label: "{{ item.id }}"}
   changed_when: true
+
+- name: Note that agents may start
+  ansible.builtin.set_fact:
+    piko_server_has_configured: true

@@ -14,3 +14,9 @@ piko_server_order: >-
 piko_server_founders: "{{ [] if piko_server_members else piko_server_order[:1] }}"
 
 piko_server_settings_without_fleet: "{{ piko_server_settings | dict2items | rejectattr('key', 'eq', 'fleet') | items2dict }}"
+
+# piko rules set keeps this flag's former value unless it gets one.
+piko_server_rule_defaults: {without_tenant: false}
+piko_server_login_rules: >-
+  {{ (piko_server_rules | dict2items | selectattr('value.allow_email', 'defined') | map(attribute='key') | list
+      + piko_server_rules | dict2items | selectattr('value.allow_domain', 'defined') | map(attribute='key') | list) | unique | list }}
