@@ -9,7 +9,7 @@ import Testing
     /// Older types above the limit. Lower a figure when its type shrinks, and never raise one.
     private static let older = [
         "ServerSettings.ServerConfig": 951,
-        "Config.YAMLReader": 816, "Control.ControlMessage": 801, "Gossip.GossipMachine": 1_613,
+        "Control.ControlMessage": 801, "Gossip.GossipMachine": 1_613,
         "Transport.HTTPConnection": 1_481, "Wire.YamuxSession": 732,
     ]
 

@@ -6,17 +6,17 @@
 import PikoText
 
 extension YAMLReader {
-    var isAtAlias: Bool { byte == UInt8(ascii: "*") && !isBlank(at + 1) }
+    var isAtAlias: Bool { cursor.byte == UInt8(ascii: "*") && !cursor.isBlank(cursor.at + 1) }
 
-    var isAtQuote: Bool { byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "'") }
+    var isAtQuote: Bool { cursor.byte == UInt8(ascii: "\"") || cursor.byte == UInt8(ascii: "'") }
 
     /// Reads an anchor and the blanks behind it; nil: the cursor is at none.
     mutating func anchor() throws(YAMLError) -> String? {
-        guard byte == UInt8(ascii: "&") else { return nil }
+        guard cursor.byte == UInt8(ascii: "&") else { return nil }
         let name = try anchorName()
-        skipBlanks()
-        if byte == UInt8(ascii: "&") { throw failure("a value has one anchor at most") }
-        if isAtAlias { throw failure("an alias can't have an anchor; it has one already") }
+        cursor.skipBlanks()
+        if cursor.byte == UInt8(ascii: "&") { throw cursor.failure("a value has one anchor at most") }
+        if isAtAlias { throw cursor.failure("an alias can't have an anchor; it has one already") }
         return name
     }
 
@@ -28,25 +28,25 @@ extension YAMLReader {
 
     /// Reads an alias. The cursor is at its "*".
     mutating func alias() throws(YAMLError) -> YAMLNode {
-        let start = at
+        let start = cursor.at
         let name = try anchorName()
-        guard let value = anchors[name] else { throw YAMLError("no value above has the anchor \"&\(name)\"", at: position(of: start)) }
+        guard let value = anchors[name] else { throw YAMLError("no value above has the anchor \"&\(name)\"", at: cursor.position(of: start)) }
         try countAgain(value)
         return value
     }
 
     /// The name behind "&" or "*": ASCII letters, digits, "_" and "-", as common readers have it.
     private mutating func anchorName() throws(YAMLError) -> String {
-        let start = at
-        at += 1
-        while ASCII.isAlphanumeric(byte) || byte == UInt8(ascii: "_")
-            || byte == UInt8(ascii: "-")
-        { at += 1 }
-        guard at > start + 1, at - start <= limits.keyBytesMax, isBlank(at) || ",]}".utf8.contains(byte) else {
-            at = start
-            throw failure("\"&\" and \"*\" start an anchor or alias name (letters, digits, _ -); put the value in quotes if you mean text")
+        let start = cursor.at
+        cursor.at += 1
+        while ASCII.isAlphanumeric(cursor.byte) || cursor.byte == UInt8(ascii: "_")
+            || cursor.byte == UInt8(ascii: "-")
+        { cursor.at += 1 }
+        guard cursor.at > start + 1, cursor.at - start <= limits.keyBytesMax, cursor.isBlank(cursor.at) || ",]}".utf8.contains(cursor.byte) else {
+            cursor.at = start
+            throw cursor.failure("\"&\" and \"*\" start an anchor or alias name (letters, digits, _ -); put the value in quotes if you mean text")
         }
-        return String(decoding: bytes[(start + 1)..<at], as: UTF8.self)
+        return String(decoding: cursor.bytes[(start + 1)..<cursor.at], as: UTF8.self)
     }
 
     /// Counts a value that is there once more, and all in it.

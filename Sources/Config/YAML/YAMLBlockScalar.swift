@@ -3,7 +3,7 @@
 // YAML's own rules for folding are ambiguous about lines that start with spaces; this follows the common readers: a line
 // break between two lines that both start with a character other than space or tab folds, every other stays.
 
-extension YAMLReader {
+extension YAMLCursor {
     /// How the line ends at the end of a block scalar are treated.
     private enum Chomping { case strip, clip, keep }
 

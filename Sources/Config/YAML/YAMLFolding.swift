@@ -2,7 +2,7 @@
 //
 // We are stricter than the standard, so that a slip of indentation or a missing comma stays an error.
 
-extension YAMLReader {
+extension YAMLCursor {
     /// Where a scalar stands.
     enum Surroundings {
         case block, flowMap, flowList
@@ -15,9 +15,9 @@ extension YAMLReader {
         // Between square brackets, a second line is more often an item that lacks its comma.
         guard limits.grammar == .current, surroundings != .flowList else { return text }
         while true {
-            let end = cursor
+            let end = place
             guard let line = try plainContinuation(inFlow: inFlow) else {
-                cursor = end
+                place = end
                 return text
             }
             text += line

@@ -1,6 +1,6 @@
 // What surrounds the one document of a file: "%YAML" and "---" before it, and "..." after it.
 
-extension YAMLReader {
+extension YAMLCursor {
     var isAtStartMark: Bool { isAtMark(UInt8(ascii: "-")) }
     var isAtEndMark: Bool { isAtMark(UInt8(ascii: ".")) }
 

@@ -1,6 +1,6 @@
 // Keys, and one line of a plain or quoted scalar.
 
-extension YAMLReader {
+extension YAMLCursor {
     // MARK: Keys
 
     /// Whether the cursor is at a key: text, then a colon, then a space or the line's end. The cursor stays.
