@@ -57,6 +57,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         ("agent http e", "ADDR is missing; piko agent http takes ENDPOINT ADDR\nRun \"piko agent http --help\" for usage."),
         ("agent http", "ENDPOINT is missing; piko agent http takes ENDPOINT ADDR\nRun \"piko agent http --help\" for usage."),
         ("agent http a b c", "unexpected argument \"c\"; piko agent http takes ENDPOINT ADDR\nRun \"piko agent http --help\" for usage."),
+        ("agent start socks5://a:b@c", "unexpected argument \"socks5://***@c\"; piko agent start takes no arguments\nRun \"piko agent start --help\" for usage."),
         ("agent start x", "unexpected argument \"x\"; piko agent start takes no arguments\nRun \"piko agent start --help\" for usage."),
         ("forward", "ADDR is missing; piko forward takes ADDR ENDPOINT\nRun \"piko forward --help\" for usage."),
         ("forward 3000", "ENDPOINT is missing; piko forward takes ADDR ENDPOINT\nRun \"piko forward --help\" for usage."),

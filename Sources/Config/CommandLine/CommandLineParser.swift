@@ -206,7 +206,7 @@ private struct Words {
         if !names.isEmpty && (command.arguments.isEmpty || NearestName.find(arguments[0], among: names) != nil) {
             return unknownCommand(arguments[0])
         }
-        return failure("unexpected argument \"\(arguments[arguments.count - 1])\"; \(expectation)")
+        return failure("unexpected argument \"\(withoutUser(arguments[arguments.count - 1]))\"; \(expectation)")
     }
 
     private func unknownCommand(_ word: String) -> CommandLineError {

@@ -186,17 +186,8 @@ public struct Setting<Root>: Sendable {
     package func shown(_ text: String) -> String {
         guard !isSecret else { return "the value" }
         if let showsValue { return showsValue(text) }
-        let text = Self.withoutUser(text)
+        let text = withoutUser(text)
         return text.utf8.count > 2_048 ? "\"\(text.prefix(60))...\"" : "\"\(text)\""
-    }
-
-    /// A URL without who its user is: there may be a password.
-    private static func withoutUser(_ text: String) -> String {
-        guard let colon = text.firstIndex(of: ":"), text[colon...].hasPrefix("://") else { return text }
-        let start = text.index(colon, offsetBy: 3)
-        let end = text[start...].firstIndex(of: "/") ?? text.endIndex
-        guard let mark = text[start..<end].lastIndex(of: "@") else { return text }
-        return text[..<start] + "***" + text[mark...]
     }
 
     /// A table of a part's keys, lifted to the whole.
@@ -284,4 +275,13 @@ public struct SettingKey: Sendable, Equatable {
         defaultTexts = setting.isRequired ? [] : texts
         help = setting.help
     }
+}
+
+/// A URL without who its user is: there may be a password.
+func withoutUser(_ text: String) -> String {
+    guard let colon = text.firstIndex(of: ":"), text[colon...].hasPrefix("://") else { return text }
+    let start = text.index(colon, offsetBy: 3)
+    let end = text[start...].firstIndex(of: "/") ?? text.endIndex
+    guard let mark = text[start..<end].lastIndex(of: "@") else { return text }
+    return text[..<start] + "***" + text[mark...]
 }

@@ -79,7 +79,7 @@ public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, Custom
     }
 
     private static let malformed = SettingError(
-        "is not a proxy's URL (http://USER:PASSWORD@HOST:PORT or socks5://…, with / ? # @ : % and spaces in user and password percent-encoded)")
+        "is not a proxy's URL (http://USER:PASSWORD@HOST:PORT or the same with socks5, with / ? # @ : % and spaces in user and password percent-encoded)")
 
     private static func kind(ofScheme scheme: String) throws(SettingError) -> Kind {
         if let kind = Kind(rawValue: scheme) { return kind }

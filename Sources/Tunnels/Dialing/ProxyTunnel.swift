@@ -52,7 +52,8 @@ package struct ProxyTunnel {
         // OpenSSH reports an unreachable server in this way.
         case .closed where proxy.proxy.kind == .socks5:
             .proxy("\(name) closed the connection before it answered CONNECT; it must speak SOCKS5, and be able to reach \(target)")
-        case .closed: .proxy("\(name) closed the connection before it answered CONNECT")
+        case .closed: .proxy("\(name) closed the connection before it answered CONNECT; is it an HTTP proxy?")
+        case .timeout where proxy.proxy.kind == .socks5: .proxy("\(name) did not answer CONNECT in time; is it a SOCKS5 proxy?")
         case .timeout: .proxy("\(name) did not answer CONNECT in time")
         }
     }
