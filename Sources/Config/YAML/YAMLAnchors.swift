@@ -30,7 +30,9 @@ extension YAMLReader {
     mutating func alias() throws(YAMLError) -> YAMLNode {
         let start = cursor.at
         let name = try anchorName()
-        guard let value = anchors[name] else { throw YAMLError("no value above has the anchor \"&\(name)\"", at: cursor.position(of: start)) }
+        guard let value = anchors[name] else {
+            throw YAMLError("no value above has the anchor \"&\(name)\"", at: cursor.position(of: start))
+        }
         try countAgain(value)
         return value
     }
@@ -42,9 +44,11 @@ extension YAMLReader {
         while ASCII.isAlphanumeric(cursor.byte) || cursor.byte == UInt8(ascii: "_")
             || cursor.byte == UInt8(ascii: "-")
         { cursor.at += 1 }
-        guard cursor.at > start + 1, cursor.at - start <= limits.keyBytesMax, cursor.isBlank(cursor.at) || ",]}".utf8.contains(cursor.byte) else {
+        guard cursor.at > start + 1, cursor.at - start <= limits.keyBytesMax, cursor.isBlank(cursor.at) || ",]}".utf8.contains(cursor.byte)
+        else {
             cursor.at = start
-            throw cursor.failure("\"&\" and \"*\" start an anchor or alias name (letters, digits, _ -); put the value in quotes if you mean text")
+            throw cursor.failure(
+                "\"&\" and \"*\" start an anchor or alias name (letters, digits, _ -); put the value in quotes if you mean text")
         }
         return String(decoding: cursor.bytes[(start + 1)..<cursor.at], as: UTF8.self)
     }
