@@ -40,7 +40,8 @@ import Testing
             #expect(line.last != " ")
         }
         #expect(page.contains("\n.TH \(name.uppercased().split(separator: "-").joined(separator: "\\-")) \(ManualPage.section(of: name)) 2026-11-27 \"piko 1.2.3\" Piko\n"))
-        for other in ManualPage.names where other != name { #expect(plain(page).contains("\(other)(\(ManualPage.section(of: other)))")) }
+        let text = plain(page)
+        for other in ManualPage.names where other != name { #expect(text.contains("\(other)(\(ManualPage.section(of: other)))")) }
     }
 
     @Test func everyCommandAndFlagIsThere() throws {

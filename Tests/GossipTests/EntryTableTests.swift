@@ -1,12 +1,13 @@
 // A node's slots: against a plain model, and as others see them by deltas that are cut anywhere.
 
+import PikoTestKit
 import Testing
 
 @testable import PikoGossip
 
 @Suite struct EntryTableTests {
     /// Random writes; endpoints, counts and the order of versions are those of a model.
-    @Test(arguments: 1...20)
+    @Test(arguments: 1...Rounds.of(20))
     func agreesWithAModel(_ seed: Int) {
         var random = GossipRandom(seed: UInt64(seed))
         var table = EntryTable()

@@ -1,6 +1,7 @@
 // Counter slabs: sums, full tables, folding an ended slab, memory that is no counters, readers beside a fold.
 
 import PikoMemory
+import PikoTestKit
 import Testing
 
 private let layout = CounterLayout(fixedSlots: 4, rows: 4, columns: 2)
@@ -92,17 +93,18 @@ private func region(slabs: Int) -> (SharedRegion, CounterRegion) {
         let own = counters.slab(0)
         own.owner = 0
         let shared = Unchecked(memory)
+        let rounds = Rounds.of(3_000)
         let reader = Task.detached { () -> Bool in
             guard let region = try? CounterRegion(opening: shared.value) else { return false }
             var last: UInt64 = 0
-            for _ in 0..<3_000 {
+            for _ in 0..<rounds {
                 let now = region.read().fixed[0]
                 if now < last { return false }
                 last = now
             }
             return true
         }
-        for _ in 0..<3_000 {
+        for _ in 0..<rounds {
             let slab = counters.slab(1)
             slab.owner = 1
             slab.add(0, 1)
@@ -111,7 +113,7 @@ private func region(slabs: Int) -> (SharedRegion, CounterRegion) {
             for _ in 0..<5 { _ = counters.read() }
         }
         #expect(await reader.value)
-        #expect(counters.read().fixed[0] == 3_000)
+        #expect(counters.read().fixed[0] == UInt64(rounds))
     }
 }
 

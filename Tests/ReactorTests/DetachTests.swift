@@ -57,7 +57,7 @@ extension ReactorTests {
         }
 
         /// The same again and again while both sides send, with turns at random between.
-        @Test(arguments: backends, [1, 2, 3, 4, 5, 6] as [UInt64])
+        @Test(arguments: backends, 1...UInt64(Rounds.of(6)))
         func handedOnInTheMiddle(_ backend: BackendChoice, seed: UInt64) throws {
             var generator = SeededGenerator(seed: seed)
             let loop = try Loop(backend: backend)

@@ -297,7 +297,7 @@ extension ReactorTests {
             do {
                 let loop = try Loop(backend: backend, limits: limits)
                 let bytes = randomBytes(4_000_000, seed: seed)
-                for round in 0..<4 {
+                for round in 0..<Rounds.of(4) {
                     let note: Comment = "seed \(seed), round \(round)"
                     let chains = try (0..<6).map { index in try Chain(loop, index % 3 == 0 ? .unix : .tcp) }
                     for chain in chains { chain.join() }

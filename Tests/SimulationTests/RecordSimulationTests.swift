@@ -1,6 +1,7 @@
 // A sample of the histories in `RecordScenario`. `script/check records` runs 10,000, and PIKO_SEED replays one.
 
 import PikoClusterSimulator
+import PikoTestKit
 import Testing
 
 @Suite struct RecordSimulationTests {
@@ -9,7 +10,7 @@ import Testing
     }
 
     @Test func historiesOfRecords() {
-        for seed in SimulationTests.seed.map({ $0...$0 }) ?? 1...60 {
+        for seed in SimulationTests.seed.map({ $0...$0 }) ?? 1...UInt64(Rounds.of(60)) {
             if let failure = RecordScenario(seed: seed).run() { Issue.record("\(failure)") }
         }
     }

@@ -6,6 +6,7 @@
 
 import Foundation
 import PikoClusterSimulator
+import PikoTestKit
 import Testing
 
 @Suite struct SimulationTests {
@@ -15,13 +16,13 @@ import Testing
 
     @Test(arguments: firsts)
     func livesOfClusters(_ first: UInt64) {
-        for seed in first..<(Self.seed == nil ? first + 50 : first + 1) {
+        for seed in first..<(Self.seed == nil ? first + UInt64(Rounds.of(50)) : first + 1) {
             if let failure = Scenario(seed: seed).run() { Issue.record("\(failure)") }
         }
     }
 
     /// With the expiry that nodes have, so that cuts are healed with and without memory of the other side.
-    @Test(arguments: seed.map { [$0] } ?? Array(1...20))
+    @Test(arguments: seed.map { [$0] } ?? Array(1...UInt64(Rounds.of(20))))
     func longLives(_ seed: UInt64) {
         if let failure = Scenario(seed: seed, times: .long).run() { Issue.record("\(failure)") }
     }

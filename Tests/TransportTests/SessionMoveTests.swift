@@ -323,7 +323,7 @@ private final class Sender: ChannelDelegate {
     }
 
     /// Both ways at once, with readers that pause, and moves in between.
-    @Test(arguments: [BackendChoice.epoll, .auto], 1...3) func bothWaysAtRandom(_ backend: BackendChoice, _ seed: Int) throws {
+    @Test(arguments: [BackendChoice.epoll, .auto], 1...Rounds.of(3)) func bothWaysAtRandom(_ backend: BackendChoice, _ seed: Int) throws {
         var random = SeededGenerator(seed: UInt64(seed) &* 7_919)
         func number(_ below: UInt64) -> Int { Int(random.next() % below) }
         let server = try MovingServer(backend)

@@ -135,7 +135,7 @@ import Testing
 
 @Suite struct YamuxStreamTableTests {
     /// The table against dictionaries and arrays that do the same in the plain way.
-    @Test(arguments: 0..<8 as Range<UInt64>)
+    @Test(arguments: 0..<UInt64(Rounds.of(8)))
     func behavesAsItsModel(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         var table = YamuxStreamTable()
