@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import piko
-from piko import _channel
+from piko import _channel, _server
 
 
 class AgentLog(logging.Formatter):
@@ -27,7 +27,7 @@ def main(settings):
         """The cluster's name has one address for each node, as it would in DNS."""
         return nodes if host == name else [("127.0.0.1", port)]
 
-    _channel.resolve = resolve
+    _channel.resolve = _server.resolve = resolve
     logging.basicConfig(level=logging.INFO)
     logging.root.handlers[0].setFormatter(AgentLog())
     server = piko.Server(f"https://{name}:{nodes[0][1]}", connect["token"], root_cas=connect["tls"]["root_cas"])
