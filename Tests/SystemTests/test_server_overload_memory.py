@@ -14,7 +14,7 @@ import time
 import pytest
 
 import abilities
-from clusters import status
+from clusters import get, status
 from peer.http1 import Connection, request, wait_until
 from peer.http2 import CANCEL, DATA, RESET, WINDOW, connect, frame, head, message
 from programs import HEAVY, SLOW, Program, kill, metric, resident_bytes
@@ -51,7 +51,10 @@ def transport():
 def start(clusters):
     def make(*flags, limit=LIMIT, timeout="5m", **options):
         times = ["--proxy.timeout", timeout, "--proxy.http.write-timeout", "5m", "--proxy.http.read-timeout", "5m"]
-        return clusters.node(arguments=[*times, *flags], command=told_memory(limit), **options)
+        node = clusters.node(arguments=[*times, *flags], command=told_memory(limit), **options)
+        # A node that joins serves before it is ready, and the tests expect it to stay ready.
+        wait_until(lambda: get(node, "/ready").status == 200, PATIENCE, "readiness")
+        return node
 
     return make
 
