@@ -14,7 +14,7 @@ from peer.http1 import wait_until
 from programs import BIN
 from support.damage import LOST, PrivateFleet, name_of
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import VERSION_0_9_0, built
+from support.releases import VERSION_0_8_0, VERSION_0_9_0, built
 
 MARK = "records.guarded"
 GUARDED, CLOSED, NO_AGENT = 401, 403, 502
@@ -263,8 +263,8 @@ def test_the_operator_is_told_of_an_unsaved_device(joined, service):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("older", ["agent", "server"])
-def test_an_unsaved_device_works_with_the_previous_release(public, older):
-    old = built(VERSION_0_9_0)
+def test_an_unsaved_device_works_with_0_8_0(public, older):
+    old = built(VERSION_0_8_0)
     public.node.server.kill()
     assert public.launch(programs=old if older == "server" else BIN)
     with public.device("/dev/null/card", programs=old if older == "agent" else BIN) as agent:
