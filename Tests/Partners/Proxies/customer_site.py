@@ -9,6 +9,7 @@ import socket
 import ssl
 import subprocess
 from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
 
 from company_proxies import PORT
 from peer.http1 import wait_until
@@ -18,6 +19,8 @@ from support.machines import Network
 
 DOMAIN = "piko.test"
 PATIENCE = 20
+# An agent keeps its backoff until a tunnel has lasted 10 s.
+STABLE = timedelta(seconds=11)
 
 
 @dataclass
@@ -160,6 +163,13 @@ class Site(contextlib.ExitStack):
             return [failure for node in self.nodes for endpoint in self.endpoints if (failure := self.visit(node, endpoint))]
 
         wait_until(lambda: not failures(), DEADLINE, failures, 0.2, 0.2)
+
+    def wait_for_stable_tunnels(self):
+        def age():
+            latest = max(line["ts"] for agent in self.agents.values() for line in agent.logged("^connected"))
+            return datetime.now(timezone.utc) - datetime.fromisoformat(latest.replace("Z", "+00:00"))
+
+        wait_until(lambda: age() > STABLE, DEADLINE, "stable tunnels")
 
     def busiest_first(self):
         """The nodes, by the number of endpoints whose agents they have."""

@@ -77,6 +77,7 @@ class Visitors:
 @contextlib.contextmanager
 def visited(site, nodes):
     """Visits until there has been no trouble for a while after the block."""
+    site.wait_for_stable_tunnels()
     visitors = Visitors(site, nodes)
     for thread in visitors.threads:
         thread.start()
@@ -136,10 +137,10 @@ def test_drain_loses_no_request(site):
 def test_agents_restart_during_a_drain(site):
     """The proxy may keep choosing the drained node."""
     drained, other = site.busiest_first()
-    drained.ask("server", "drain")
     try:
-        wait_until(lambda: drained.get("/ready").status == 503, 10, "the drain")
         with visited(site, [other]) as visitors:
+            drained.ask("server", "drain")
+            wait_until(lambda: drained.get("/ready").status == 503, 10, "the drain")
             for name, agent in list(site.agents.items()):
                 assert agent.stop() == 0
                 site.start_agent(name)
