@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import signal
 import time
 
@@ -10,7 +11,7 @@ import pytest
 from clusters import Balancer, endpoints, seen, status
 from peer.http1 import Connection, request, wait_until
 from peer.secure import connect_flags
-from programs import SLOW, metric
+from programs import SLOW, kill, metric
 from support.load import Load
 from support.logins import CLUSTER_KEY
 from support.middlebox import Middlebox
@@ -148,6 +149,33 @@ def test_no_request_fails_while_a_distant_agent_moves(clusters, peers, program, 
             assert stream.request(host=WEB).status == 200
     if event is stop:
         assert holder.wait() == 0
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR2], ids=["reload", "upgrade"])
+def test_no_request_fails_while_a_distant_agent_changes(clusters, peers, program, service, tmp_path, number):
+    holder, other = clusters.start(2, arguments=FLAGS, tls=True, workers=2)
+    path, port = tmp_path / "agent.yaml", service().port
+
+    def configure(timeout):
+        listeners = [{"endpoint_id": "web", "addr": port, "timeout": timeout}, {"endpoint_id": "raw", "addr": port, "protocol": "tcp"}]
+        path.write_text(json.dumps({"listeners": listeners}))
+
+    configure("1m")
+    with SatelliteLink(peers, holder.upstream) as link, Connection(other.proxy, DEADLINE) as stream:
+        flags = [*connect_flags(link.address), "--connect.transport", "mux", "--grace-period", "1s"]
+        agent = program("agent", "start", "--config.path", path, *flags)
+        wait_until(lambda: {"web", "raw"} <= set(endpoints(other, holder.id)), DEADLINE, "gossip")
+        assert stream.request("GET", "/_piko/v1/tcp/raw", RAW).status == 101
+        with Load(other.proxy, WEB, "POST", b"x", clients=20) as load:
+            mark = agent.mark()
+            configure("2m")
+            agent.send_signal(number)
+            agent.wait_log("^connected$", 40, mark)
+            load.more(80)
+        assert stream.request(host=WEB).status == 200
+        for successor in agent.children():
+            kill(successor, signal.SIGKILL)
 
 
 @pytest.fixture
