@@ -76,9 +76,9 @@ import Testing
         let rows: [(requests: Int, isSecure: Bool, sorts: Int, admitted: Int)] = [
             (0, true, 16, 64),
             (0, false, 0, 256),
-            (1, true, 0, 2),
-            (16, true, 0, 32),
-            (16, true, 16, 8),
+            (1, true, 0, 4),
+            (16, true, 0, 64),
+            (16, true, 16, 16),
             (1 << 20, true, 0, 256),
         ]
         for row in rows {

@@ -11,7 +11,7 @@ struct IntakeShare {
 
     /// Takes the requests that have started since the last turn. Transfers don't count: one download would leave no turn idle.
     mutating func beginTurn(requests: Int) {
-        let work = min(2 * requests, Self.creditMax)
+        let work = min(4 * requests, Self.creditMax)
         credit = work == 0 ? Self.price.secure : min(credit, 0) + work
     }
 
