@@ -6,8 +6,16 @@ import Testing
 @testable import PikoServerSettings
 @testable import PikoCLI
 
+extension String {
+    /// Foundation's search is too slow for thousands of looks at whole pages.
+    fileprivate func contains(_ part: String) -> Bool { strstr(self, part) != nil }
+}
+
 @Suite struct ManualPageTests {
-    private func page(_ name: String) throws -> String { try #require(ManualPage.make(name, date: "2026-11-27", version: "1.2.3")) }
+    private static let pages = Dictionary(
+        uniqueKeysWithValues: ManualPage.names.map { ($0, ManualPage.make($0, date: "2026-11-27", version: "1.2.3")) })
+
+    private func page(_ name: String) throws -> String { try #require(Self.pages[name] ?? nil) }
 
     /// The text as a reader shows it, as far as the tests need it.
     private func plain(_ page: String) -> String {

@@ -149,17 +149,6 @@ func connectedToPlain(_ loop: Loop, _ delegate: Recorder) throws -> (Stream, Int
     return (stream, descriptor)
 }
 
-func randomBytes(_ count: Int, seed: UInt64) -> [UInt8] {
-    var generator = SeededGenerator(seed: seed)
-    return [UInt8](unsafeUninitializedCapacity: count) { buffer, initialized in
-        for start in stride(from: 0, to: count, by: 8) {
-            var word = generator.next()
-            memcpy(buffer.baseAddress! + start, &word, min(8, count - start))
-        }
-        initialized = count
-    }
-}
-
 /// The descriptors this process has open, to notice a leak.
 func openDescriptors() -> Int {
     guard let directory = opendir("/proc/self/fd") else { return -1 }
@@ -171,7 +160,7 @@ func openDescriptors() -> Int {
 
 /// Compares long byte strings; a failure tells where they part instead of printing them.
 func expectSame(_ got: [UInt8], _ wanted: [UInt8], _ note: Comment = "", sourceLocation: SourceLocation = #_sourceLocation) {
-    if got == wanted { return }
+    if got.count == wanted.count && memcmp(got, wanted, got.count) == 0 { return }
     let place = zip(got, wanted).enumerated().first { $0.element.0 != $0.element.1 }?.offset ?? min(got.count, wanted.count)
     Issue.record("\(got.count) bytes instead of \(wanted.count), different from \(place) on. \(note)", sourceLocation: sourceLocation)
 }

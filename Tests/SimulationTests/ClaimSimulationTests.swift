@@ -3,6 +3,7 @@
 import PikoBase
 import PikoClusterSimulator
 import PikoGossip
+import PikoTestKit
 import Testing
 
 /// Each tenant has its own ports. Both may claim every host, which is the worst case.
@@ -140,7 +141,7 @@ private final class ClaimScenario {
 @Suite struct ClaimSimulationTests {
     @Test func competingClaimsEndWithOneOwner() {
         var losses = 0
-        for seed in SimulationTests.seed.map({ [$0] }) ?? Array(1...15) {
+        for seed in SimulationTests.seed.map({ [$0] }) ?? Array(1...UInt64(Rounds.of(15))) {
             let scenario = ClaimScenario(seed: seed)
             for _ in 0..<4 { scenario.partition() }
             losses += scenario.losses

@@ -5,7 +5,7 @@ import PikoTestKit
 import Testing
 
 @Suite struct RecordSimulationTests {
-    @Test(arguments: [25, 100]) func aWriteCallsEachOtherNodeOnce(nodes: Int) {
+    @Test(arguments: [Rounds.of(25), Rounds.of(100)]) func aWriteCallsEachOtherNodeOnce(nodes: Int) {
         #expect(RecordScenario(seed: 1).callsOfOneWrite(nodes: nodes) == nodes - 1)
     }
 

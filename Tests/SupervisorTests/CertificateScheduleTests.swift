@@ -4,6 +4,7 @@ import PikoConfig
 import PikoHelperJobs
 import PikoJSON
 import PikoServerSettings
+import PikoTestKit
 import Testing
 
 @testable import PikoSupervisor
@@ -71,7 +72,7 @@ private struct Bucket {
 
 @Suite struct CertificateScheduleTests {
     private static let invalid = OrderFailure("no record", .validation)
-    private static let years: [(Int64, Bool, Int)] = [(160, true, 3), (160, false, 3), (1_080, true, 4), (2_160, false, 52)]
+    private static let years: [(Int64, Bool, Int)] = [(160, true, 3), (160, false, 3), (1_080, true, 4), (2_160, false, Rounds.of(52))]
 
     @Test(arguments: years) func aYearWithRestartsAndDaysWithoutTheCA(hours: Int64, hasWindows: Bool, count: Int) {
         let (length, names) = (Duration.hours(hours), (0..<count).map { "n\($0).example.com" } + ["broken.example.com"])
