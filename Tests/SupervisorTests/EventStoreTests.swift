@@ -53,6 +53,15 @@ import Testing
         #expect(try FileContents.names(in: archive.folder).isEmpty)
     }
 
+    @Test func everyAppendIsSyncedBeforeItReturns() throws {
+        var archive = EventArchive(folder: PowerCut.newFolder())
+        defer { FileContents.removeDirectory(archive.folder) }
+        for count in 1...3 {
+            try archive.append(lines("a", (count - 1)..<count), at: start)
+            #expect(PowerCut.leaves(of: archive.folder + "/log1-1") == lines("a", 0..<count).bytes)
+        }
+    }
+
     @Test func aCutOrChangedLineIsNoEvent() {
         let whole = lines("a", 0..<1).bytes
         for place in whole.indices {

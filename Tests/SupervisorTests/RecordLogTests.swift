@@ -8,33 +8,10 @@ import PikoReactor
 import PikoRecords
 import PikoTelemetry
 import PikoTestKit
-import Synchronization
 import Testing
 
 @testable import PikoOwners
 @testable import PikoSupervisor
-
-// MARK: - Watching the syncs
-
-private let folderPrefix = "piko-record-log-"
-/// For each folder of these tests, the records that a power cut would leave.
-private let syncedFiles = Mutex<[String: [UInt8]]>([:])
-
-private func noteAndSync(_ descriptor: Int32, with name: String) -> Int32 {
-    let link = "/proc/self/fd/\(descriptor)"
-    let file = URL(fileURLWithPath: (try? FileManager.default.destinationOfSymbolicLink(atPath: link)) ?? "/")
-    let folder = file.deletingLastPathComponent().lastPathComponent
-    if folder.hasPrefix(folderPrefix), ["records", "records.new"].contains(file.lastPathComponent) {
-        let bytes = try? FileContents.read(link, bytesMax: RecordFile.bytesMax)
-        syncedFiles.withLock { $0[folder] = bytes }
-    }
-    let nextLibrary = UnsafeMutableRawPointer(bitPattern: -1)
-    return unsafeBitCast(dlsym(nextLibrary, name), to: (@convention(c) (Int32) -> Int32).self)(descriptor)
-}
-
-/// These two take the place of the C library's functions in the test program, and call them.
-@_cdecl("fsync") public func watchedSync(_ descriptor: Int32) -> Int32 { noteAndSync(descriptor, with: "fsync") }
-@_cdecl("fdatasync") public func watchedDataSync(_ descriptor: Int32) -> Int32 { noteAndSync(descriptor, with: "fdatasync") }
 
 // MARK: - A node
 
@@ -45,7 +22,7 @@ private final class NoSink: LogSink {
 /// A replica with its file. Its calls reach `peer` during `settle`.
 private final class Host: ReplicaHost {
     let loop: Loop
-    let name = "\(folderPrefix)\(UUID())"
+    let folder = PowerCut.newFolder()
     var peer: Host?
     private let state: StateFolder
     private var calls: [(request: [UInt8], done: (Result<[UInt8], CallFailure>) -> Void)] = []
@@ -53,11 +30,10 @@ private final class Host: ReplicaHost {
     private(set) lazy var log = RecordLog(in: state, of: replica)
     private(set) lazy var recovery = RuleRecovery(replica: replica, log: log)
 
-    var folder: String { NSTemporaryDirectory() + name }
     var path: String { "\(folder)/records" }
     var hasMark: Bool { FileStamp(of: "\(folder)/records.guarded") != nil }
     var stored: RecordFile? { try? RecordFile(reading: FileContents.read(path, bytesMax: RecordFile.bytesMax)) }
-    var afterPowerCut: RecordMap? { syncedFiles.withLock { $0[name] }.flatMap { try? RecordFile(reading: $0) }?.map }
+    var afterPowerCut: RecordMap? { PowerCut.leaves(of: path).flatMap { try? RecordFile(reading: $0) }?.map }
 
     init(_ loop: Loop, files: [String: [UInt8]] = [:]) throws {
         self.loop = loop

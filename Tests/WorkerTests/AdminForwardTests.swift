@@ -36,14 +36,15 @@ private final class OtherNode: Channel {
             for forward in forwards { forward.close() }
             forwards = []
         }
-        var statuses: [Int?] = []
-        for _ in 0..<4 { statuses.append(ask(16 << 20, of: 17 << 20)) }
-        statuses.append(ask(1 << 20, of: 2 << 20))
-        statuses.append(ask(1_000, of: 1_000))
-        closeAll()
-        statuses.append(ask(1 << 20, of: 2 << 20))
-        closeAll()
-        let expected: [Int?] = [nil, nil, nil, nil, 503, 200, nil]
-        #expect(statuses == expected)
+        // The limit is filled, released by abort, filled, released by success, and filled again.
+        for isWhole in [false, true, false] {
+            var statuses: [Int?] = []
+            for _ in 0..<4 { statuses.append(ask(16 << 20, of: isWhole ? 16 << 20 : 17 << 20)) }
+            statuses.append(ask(1 << 20, of: 2 << 20))
+            statuses.append(ask(1_000, of: 1_000))
+            closeAll()
+            let expected: [Int?] = Array(repeating: isWhole ? 200 : nil, count: 4) + [503, 200]
+            #expect(statuses == expected)
+        }
     }
 }
