@@ -69,8 +69,8 @@ let hardenedLinking: [String] = ["-Xlinker", "-zrelro", "-Xlinker", "-znow"]
 /// Keeps the agent small, because it also runs on small devices.
 let agentLinking: [String] = ["-Xlinker", "--icf=safe", "-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
 
-/// PIKO_RELOCATIONS=1 lets `perf/layout` move the worker's code. Linux ignores `wxneeded`, which only reserves a program header.
-let workerLinking: [String] =
+/// PIKO_RELOCATIONS=1 lets `perf/layout` move the code of worker and agent. Linux ignores `wxneeded`, which only reserves a program header.
+let layoutLinking: [String] =
     Context.environment["PIKO_RELOCATIONS"] == "1"
     ? ["-use-ld=lld"] + ["--emit-relocs", "-znostart-stop-gc", "-zwxneeded"].flatMap { ["-Xlinker", $0] } : []
 
@@ -165,14 +165,14 @@ let package = Package(
                 "Authentication", "Base", "CAssets", "Config", "Control", "Crypto", "Datagrams", "Documents", "Fleet", "HelperJobs", "JSON",
                 "Memory", "Reactor", "ServerSettings", "Telemetry", "Text", "Transport", "Wire",
             ],
-            linking: workerLinking),
+            linking: layoutLinking),
         library(
             "Agent",
             [
                 "Authentication", "Base", "CAssets", "Config", "Crypto", "Datagrams", "Fleet", "JSON", "Memory", "Reactor", "Telemetry",
                 "Text", "Transport", "Tunnels", "Wire",
             ]),
-        program("AgentEntry", ["Agent"], linking: agentLinking),
+        program("AgentEntry", ["Agent"], linking: agentLinking + layoutLinking),
         program(
             "Kubernetes",
             ["Agent", "Base", "Config", "Crypto", "JSON", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Tunnels", "Wire"],

@@ -1,7 +1,7 @@
 """Repairs the program headers of a 64-bit program that BOLT has rewritten.
 
 BOLT moves them into a new segment, whose file offset `strip` later changes. Linux before 5.18 then can't start the program. So the
-headers go back to the start of the file, where the linker has left a spare one (`workerLinking` in Package.swift).
+headers go back to the start of the file, where the linker has left a spare one (`layoutLinking` in Package.swift).
 """
 
 import struct
@@ -36,7 +36,7 @@ def with_headers_in_front(rewritten: bytes, original: bytes) -> bytes:
     table = [segment for segment in before if segment.kind == PT_PHDR]
     table += [segment for segment in segments(rewritten) if segment.kind not in (PT_PHDR, PT_OPENBSD_WXNEEDED)]
     if len(table) != len(before):
-        raise Failure(f"the new worker has {len(table)} program headers, and room for {len(before)}; use script/release --no-layout")
+        raise Failure(f"the new program has {len(table)} program headers, and room for {len(before)}; use script/release --no-layout")
     program = bytearray(rewritten)
     struct.pack_into("<Q", program, TABLE_OFFSET_AT, USUAL_OFFSET)
     struct.pack_into("<H", program, COUNT_AT, len(table))

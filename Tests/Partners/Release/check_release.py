@@ -104,23 +104,16 @@ class Debian:
                 check_request(host, lambda: f"server: {server_log()}\nagent: {agent_log()}")
 
 
-def check_worker_file(release: Release, folder: Path) -> None:
-    """perf/layout rewrites the worker, and the packages strip it afterwards."""
-    [tarball] = release.folder.glob("piko-*-linux-*.tar.gz")
-    run("tar", "-C", folder, "-xf", tarball, "--strip-components=2", f"piko-{release.version}/bin/piko-worker")
-    headers = run("readelf", "-lW", folder / "piko-worker")
-    is_hardened = all(word in headers for word in ("DYN (", "GNU_RELRO", "GNU_STACK")) and "RWE" not in headers
-    expect(is_hardened, "the worker is position-independent, with RELRO and no writable code", headers)
-    expect("starting at offset 64\n" in headers, "Linux before 5.18 finds the worker's program headers", headers)
-
-
-def check_full_relro(release: Release, folder: Path) -> None:
+def check_program_files(release: Release, folder: Path) -> None:
+    """perf/layout rewrites the worker and the agent, and the packages strip them afterwards."""
     [tarball] = release.folder.glob("piko-*-linux-*.tar.gz")
     folder.mkdir()
     run("tar", "-C", folder, "-xf", tarball, "--strip-components=2", f"piko-{release.version}/bin")
     for program in sorted(folder.iterdir()):
         headers = run("readelf", "-ldW", program)
-        expect("GNU_RELRO" in headers and "BIND_NOW" in headers, f"{program.name} has full RELRO", headers)
+        is_hardened = all(word in headers for word in ("DYN (", "GNU_RELRO", "BIND_NOW", "GNU_STACK")) and "RWE" not in headers
+        expect(is_hardened, f"{program.name} is position-independent, with full RELRO and no writable code", headers)
+        expect("starting at offset 64\n" in headers, f"Linux before 5.18 finds the program headers of {program.name}", headers)
 
 
 def wait_ready(host: Host, logs: Callable[[], str]) -> None:
@@ -238,8 +231,7 @@ def main() -> None:
     step("checksums")
     check_files(release)
     with part("worker"):
-        check_worker_file(release, work)
-        check_full_relro(release, work / "programs")
+        check_program_files(release, work / "programs")
     with part("charts"):
         check_charts(release)
     with part("playbook"):
