@@ -96,6 +96,16 @@ import Testing
         }
     }
 
+    @Test func aTurnBetweenRequestsIsNotIdle() {
+        var share = IntakeShare()
+        let granted = [0, 1, 0, 1, 0, 0, 0, 0, 1].map { requests in
+            share.beginTurn(requests: requests)
+            defer { if share.hasCredit { share.admitted(withHandshake: true) } }
+            return share.hasCredit
+        }
+        #expect(granted == [true, true, false, false, false, false, true, true, true])
+    }
+
     @Test func firstBytesNameTheirTarget() {
         let header = "PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"
         let line = "GET / HTTP/1.1\r\nHost: Ada.example:80\r\n"
