@@ -137,6 +137,17 @@ import Testing
         #expect(later.count { $0 == nil } == 10)
     }
 
+    @Test func aReloadChangesTheRate() {
+        var gate = ConnectionGate()
+        var now = Self.start
+        for (rate, expected) in [(10, 10), (2, 2), (20, 20), (0, 30), (5, 5)] {
+            gate.configure(Self.config { $0.proxy.entrance.connectionRateMax = rate })
+            let burst = (0..<30).map { _ in Self.judge(&gate, "192.0.2.1", now: now) }
+            #expect(burst.count { $0 == nil } == expected)
+            now = now + .seconds(1)
+        }
+    }
+
     @Test func connectionsOfAnAddress() {
         var gate = ConnectionGate()
         gate.configure(Self.config { $0.proxy.entrance.connectionsPerAddressMax = 2 })
