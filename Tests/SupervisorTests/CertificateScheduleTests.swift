@@ -232,6 +232,19 @@ private struct Bucket {
         #expect(ledger.deferral(of: .init(time: start, name: "a0.piko.example.co.uk", owner: "a", isRenewal: true), limits) == nil)
     }
 
+    @Test(arguments: [("a", false, true), ("a", true, false), ("b", false, false), (OrderLedger.operatorName, false, false)])
+    func aTokenGetsHalfOfTheOrders(owner: String, isRenewal: Bool, waits: Bool) {
+        var ledger = OrderLedger()
+        var order = OrderLedger.Entry(time: start, name: "new.test", owner: owner, isRenewal: isRenewal)
+        for number in 0..<149 { ledger.entries["\(number)"] = .init(time: start, name: "d\(number).test", owner: "a") }
+        #expect(ledger.deferral(of: order, .init()) == nil)
+        ledger.entries["failed"] = .init(time: start, name: "failed.test", owner: "a", outcome: .invalid)
+        let reason = "its token or tenant has used its share of the limit of 300 orders in 3 hours"
+        #expect(ledger.deferral(of: order, .init())?.text == (waits ? reason : nil))
+        order.time = start + .hours(3)
+        #expect(ledger.deferral(of: order, .init()) == nil)
+    }
+
     @Test func ordersAndDuplicatesAreLimited() {
         var ledger = OrderLedger()
         for number in 0..<300 { ledger.entries["\(number)"] = .init(time: start, name: "d\(number / 5).test", owner: "-") }
