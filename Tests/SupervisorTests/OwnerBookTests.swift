@@ -73,6 +73,25 @@ private struct Side {
         #expect(left.map.count == count && left["bob"]?.reach == [])
     }
 
+    @Test(arguments: [true, false]) func aReachEndsIfItsUserLosesTheName(losesName: Bool) throws {
+        var (left, right) = (Side(name: "left"), Side(name: "right"))
+        try left.invite("bob", id: 1)
+        try left.invite("eve", id: 2)
+        try left.invite("ada", id: 4)
+        try right.invite("ada", id: losesName ? 3 : 5)
+        var grant = UserChange()
+        grant.reach = ["ada", "ada-*", "eve-db"]
+        try left.write(left.book.binding(grant.records(for: #require(left["bob"]))))
+        #expect(left.book.access(of: try #require(left["bob"])).reach.sorted() == grant.reach)
+
+        left.take(right.map.all)
+        right.take(left.map.all)
+        for book in [left.book, right.book, OwnerBook(left.map)] {
+            let bob = try #require(book.users(named: "bob").first)
+            #expect(book.access(of: bob).reach.sorted() == (losesName ? ["eve-db"] : grant.reach))
+        }
+    }
+
     @Test func bothSidesOfAPartitionAgreeInAnyOrder() throws {
         var (left, right) = (Side(name: "left"), Side(name: "right"))
         for (id, name) in ["bob", "eve"].enumerated() { try left.invite(name, id: UInt64(id + 1)) }
