@@ -242,15 +242,16 @@ def test_workers_do_not_stay_root_after_a_failed_fork(short_node, shortage):
     wait_until(lambda: "Uid:\t0\t" not in Path(f"/proc/{node.workers()[0]}/status").read_text(), HEALING_TIME, node.tail)
 
 
-def test_a_new_port_that_the_loop_refused_is_tried_again(short_node, shortage, tunnel, endpoint):
+@pytest.mark.parametrize("times", [1, 3])
+def test_a_new_port_that_the_loop_refused_is_tried_again(short_node, shortage, tunnel, endpoint, times):
     node = short_node(workers=1, config="{}")
     tunnel(node)
     address = ("127.0.0.1", free_port())
     configure(node, json.dumps({"proxy": {"ports": [{"bind_addr": f"{address[0]}:{address[1]}", "endpoint_id": endpoint}]}}))
-    with shortage.of("epoll_ctl listener"):
+    with shortage.of("epoll_ctl listener", times=times):
         code, text = command(node, "reload")
-    assert code == 1 and IN_FORCE in text and "accepts no connections" in text, text
-    assert request(address, timeout=HEALING_TIME).status == 200
+        assert code == 1 and IN_FORCE in text and "accepts no connections" in text, text
+        assert request(address, timeout=HEALING_TIME).status == 200
 
 
 def test_an_upgrade_does_not_leave_the_cluster(clusters, shortage):
