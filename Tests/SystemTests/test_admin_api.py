@@ -225,7 +225,21 @@ def test_bad_input_changes_nothing_and_names_the_field(api, tmp_path):
     api("PUT", "tenants/largest", b"{}".ljust(49_152))
 
 
-def test_a_key_set_is_not_fetched_from_a_private_address(site, api):
+@pytest.fixture
+def site_with_key_set(tmp_path):
+    """The operator's own key set is at a private address, which refuses connections."""
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed.getsockname()[1]}/keys"
+        one = Member(tmp_path, "--admin.auth.jwks.endpoint", url)
+        yield one
+        one.stop()
+
+
+@pytest.mark.parametrize("server", ["site", "site_with_key_set"])
+def test_a_key_set_is_not_fetched_from_a_private_address(request, server):
+    site = request.getfixturevalue(server)
+    api = admin_of(site)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         # Only the resolver reads this host as the loopback address.
         url = f"https://127.1:{listener.getsockname()[1]}/keys"
