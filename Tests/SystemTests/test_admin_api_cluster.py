@@ -239,3 +239,6 @@ def test_the_devices_of_all_nodes_are_one_list(fleet, web):
     late = fleet.device("moved", web, *tenant, wait=False)
     wait_until(lambda: "has signed this grant" in late.log, DEADLINE, late.tail)
     late.kill()
+    fleet.enrolment.write_text(api.token("acme", role="enrolment", prefix="pump"))
+    new = fleet.device("new", web, *tenant)
+    wait_until(lambda: api.names("devices") == [new.device], DEADLINE, "the device of the new tenant")
