@@ -3,6 +3,7 @@
 
 import json
 import subprocess
+import time
 
 import pytest
 import yaml
@@ -15,7 +16,7 @@ from programs import BIN, ENVIRONMENT, address_of, secure
 from support.domain import DEADLINE, Laptop, certificate, new_site, succeeds  # noqa: F401
 from support.ports import free_port
 from support.releases import VERSION_0_3_0, built
-from support.tenants import CLIENT_KEY, KEYS, credentials
+from support.tenants import CLIENT_KEY, KEYS, TENANTS, credentials
 from support.terminal import Terminal
 from support.tokens import SECRET, bearer, token
 from support.users import team  # noqa: F401
@@ -103,6 +104,17 @@ def test_the_route_lists_what_the_token_permits_in_the_cluster(clusters, tunnel)
         assert online(address, headers) == expected
     wait_until(lambda: online(a.upstream, credentials("beta")) == 429, DEADLINE, "the rate limit", every=0, slowest=0)
     assert online(a.upstream, credentials("acme")) == ["db", "pump-1"]
+
+
+def test_all_subjects_of_a_tenant_share_one_rate(new_node):
+    node = new_node(workers=1, config=TENANTS)
+    began = time.monotonic()
+    with Connection(node.upstream, DEADLINE) as client:
+        statuses = [client.request("GET", ROUTE, credentials("beta", sub=f"user-{number}")).status for number in range(100)]
+    seconds_touched = int(time.monotonic() - began) + 2
+    assert set(statuses) <= {200, 429} and 10 <= statuses.count(200) <= 10 * seconds_touched
+    assert online(node.upstream, credentials("acme", sub="user-0")) == []
+    wait_until(lambda: online(node.upstream, credentials("beta")) == [], DEADLINE, "the next second")
 
 
 def test_a_port_without_tokens_lists_nothing(node):
