@@ -315,6 +315,28 @@ def test_a_finished_download_frees_its_place_at_once(start, share, stack):
     assert_photos(client, streams)
 
 
+def test_held_requests_give_their_reserved_memory_back(busy_node):
+    def hold(client, target):
+        before = counted(busy_node, "requests_held")
+        streams = [client.begin(head(BUSY, target)) for _ in range(10)]
+        wait_until(lambda: counted(busy_node, "requests_held") > before, PATIENCE, "held requests")
+        return streams
+
+    def wait_released(cause):
+        wait_until(lambda: metric(busy_node, "piko_reserved_bytes") == 0, PATIENCE, f"no reserved memory after {cause}")
+
+    with browser(busy_node) as client:
+        streams = hold(client, "/slow/600000")
+        client.send(*(frame(RESET, stream=number, payload=CANCEL) for number in streams))
+        wait_released("cancelled requests")
+    with browser(busy_node) as client:
+        hold(client, "/slow/600000")
+    wait_released("a closed connection")
+    with browser(busy_node) as client:
+        assert_photos(client, hold(client, PHOTO))
+        wait_released("whole responses")
+
+
 def test_short_memory_spares_small_requests_event_streams_and_long_polls(start, share, stack):
     node = start()
     share(node, BUSY)
