@@ -152,6 +152,24 @@ def test_new_keys_cut_streams_that_a_planned_rotation_spares(nodes, program, ser
     wait_until(lambda: not any(map(flows, streams["spared"])), DEADLINE)
 
 
+def test_cutting_a_tenants_streams_spares_other_tenants_and_users(team, program, service):
+    node = team.add()
+    invite = node.invite("db")
+    node.agent(program, invite, "tcp", "db", service().port)
+    for tenant in "meant", "spared":
+        call(node, "PUT", f"tenants/{tenant}", {})
+        serve(node, program, service, tenant)
+    with (
+        wait_until(lambda: node.stream(invite, "db"), DEADLINE) as of_user,
+        hold_stream(node, "spared", make(node, "spared", role="client")["token"]) as of_tenant,
+    ):
+        for line in "server disconnect --tenant-id meant", "server disconnect --endpoint meant/db", "tenants new-keys meant --yes":
+            with hold_stream(node, "meant", make(node, "meant", role="client")["token"]) as meant:
+                assert run(node, line).returncode == 0
+                assert meant.ends(within=DEADLINE), line
+            assert flows(of_user) and flows(of_tenant), line
+
+
 def test_new_keys_cover_unused_secrets_and_name_what_stays(nodes):
     node = nodes[0]
     assert "configuration file" in run(node, "tenants new-keys filed --yes").stderr
