@@ -138,6 +138,21 @@ def test_bad_calls_change_nothing_and_keep_no_node_out(start):
         assert counter(a, "piko_cluster_calls_refused_total") > 10
 
 
+def test_stalled_calls_from_several_addresses_keep_no_node_out(start):
+    """No address exceeds its own limit, but together they would take every place."""
+    a = start("a")
+    with ExitStack() as held:
+        for number in range(550):
+            source = (f"127.0.0.{2 + number % 5}", 0)
+            held.enter_context(socket.create_connection(a.gossip, source_address=source)).sendall(records.PREAMBLE)
+            # Connections whose preamble is still unread have a lower limit.
+            if number % 20 == 0:
+                get(a, "/ready")
+        assert push(a, SECRET, record("during")) == STORED
+        assert counter(a, "piko_cluster_calls_refused_total") > 200
+    assert push(a, SECRET, record("after")) == STORED
+
+
 def test_an_ending_applies_and_spreads_when_the_disk_is_full(start):
     a = start("a", stored=[record("ada")], before_exec=lambda: signal.signal(signal.SIGXFSZ, signal.SIG_IGN))
     b = start("b", a)

@@ -1,8 +1,9 @@
-"""What days and weeks do to data credentials, usage files and the claims in a backup."""
+"""What days and weeks do to data credentials, login addresses, usage files and the claims in a backup."""
 
 # ruff: noqa: F811
 
 import json
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -15,7 +16,8 @@ from support.claims import SHOP
 from support.domain import succeeds
 from support.fast_clock import DAY, HOUR, clock  # noqa: F401
 from support.joined import joined  # noqa: F401
-from support.logins import CLUSTER_KEY
+from support.login_site import APP, provider  # noqa: F401
+from support.logins import CLUSTER_KEY, STAFF, Browser, settings
 from support.tokens import SECRET, bearer, token
 
 DEADLINE = 30 * SLOW
@@ -55,6 +57,25 @@ def test_an_old_credential_lasts_as_long_as_its_session_and_token(clock, new_nod
         peers.call(open_several())
     assert json.loads(refused.value.body) == {"error": "expired credential"}
     peers.call(agent.abort())
+
+
+def test_logins_follow_a_provider_that_moves_its_page(clock, new_node, provider):
+    node = new_node(workers=1, config=settings(provider, {"match": "app", "login": STAFF}))
+    document = provider.discovery()
+
+    def move(page):
+        provider.discovery = lambda: {**document, "authorization_endpoint": f"https://provider.test/{page}"}
+
+    def offered_page():
+        return urlsplit(Browser(provider, node).follow(APP, until="provider.test")).path.lstrip("/")
+
+    move("first")
+    for old, new in ("first", "second"), ("second", "third"):
+        assert offered_page() == old
+        move(new)
+        assert offered_page() == old
+        clock.jump(61)
+        assert offered_page() == new
 
 
 def test_tunnel_time_alone_is_saved_every_ten_minutes(clock, new_node, real_agent, service, tmp_path):

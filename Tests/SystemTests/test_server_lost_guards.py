@@ -89,6 +89,22 @@ def test_the_intact_settings_are_replaced_only_with_a_copy(lost, step):
     assert node.get("wiki").status == CLOSED and settings_files(node).keys() == lost.intact.keys()
 
 
+def test_the_intact_settings_stay_as_long_as_their_copy_fails(lost):
+    node, settings = lost.node, {"proxy": {"timeout": "45s"}}
+    earlier_copies = [node.state / f"shared.yaml.lost-{number}" for number in range(8)]
+    for file in earlier_copies:
+        file.write_text("{}")
+    for _ in range(2):
+        done = node.apply(settings)
+        assert done.returncode == 1 and "shared.yaml.lost-*" in done.stderr, done
+        assert settings_files(node) == lost.intact
+    for file in earlier_copies:
+        file.unlink()
+    applied(node, settings)
+    (copy,) = node.state.glob("shared.yaml.lost-*")
+    assert copy.read_bytes() == lost.intact[node.state / "shared.yaml"]
+
+
 def test_a_cluster_without_rules_heals(site):
     first, _ = site.node, site.cluster.join()
     first.invite("sam")

@@ -1,12 +1,14 @@
 """A node serves with its state, or not at all."""
 # ruff: noqa: F811
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 
 from peer.http1 import wait_until
-from programs import BIN, Program
-from support.domain import piko
+from programs import BIN, ENVIRONMENT, Program
+from support.domain import new_site, piko  # noqa: F401
 from support.joined import DEADLINE, joined  # noqa: F401
+from support.shortage import LASTING, shortage  # noqa: F401
 
 
 def test_no_flag_makes_a_server_ignore_the_node_in_the_default_folder(joined, program, tmp_path):
@@ -46,3 +48,28 @@ def test_a_ready_node_grants_claims_while_its_peers_are_gone(joined, program, se
         node.server.kill()
     second.start("--server.state-dir", second.state, "--cluster.ready-timeout", "100ms")
     program("agent", "http", "ada", service().port, *second.agent_flags(ada), "--host", "shop.example.test").wait_log("^connected")
+
+
+def test_a_move_fails_rather_than_leave_a_file_behind(new_site, shortage, monkeypatch, tmp_path):
+    site, config, new = new_site(), tmp_path / "server.yaml", tmp_path / "new"
+    site.stop()
+    # Only a stopped server keeps an invite in a file.
+    site.invite("ada")
+    place = site.flags.index("--server.state-dir")
+    site.flags[place:place + 2] = ["--config.path", config]
+    config.write_text(json.dumps({"server": {"state_dir": str(site.state)}}))
+    with monkeypatch.context() as patch:
+        for name, value in shortage.environment.items():
+            patch.setitem(ENVIRONMENT, name, value)
+        site.start()
+    site.server.expected_errors.append(".")
+    (invite,) = site.state.glob("invites/*")
+    files = [invite, *(site.state / name for name in ("revoked.yaml", "agents.key", "clients.key"))]
+    config.write_text(json.dumps({"server": {"state_dir": str(new)}}))
+    for call in f"opendir {invite.parent}", *(f"open {file}" for file in files):
+        with shortage.of(call, times=LASTING):
+            done = piko("server", "reload", *site.control)
+        assert done.returncode == 1 and "cannot copy" in done.stderr, (call, done)
+    assert piko("server", "reload", *site.control).returncode == 0
+    for file in files:
+        assert (new / file.relative_to(site.state)).read_bytes() == file.read_bytes()
