@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from peer.http1 import Connection, request, wait_until
+from peer.http1 import Connection, chunk, request, wait_until
 from programs import SLOW
 from support.poor_link import Threads
 from support.ports import free_port
@@ -33,6 +33,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         status = int(self.path[1:] or 200)
         if status == 200 or self.server.reads_every_body:
             self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            if "Transfer-Encoding" in self.headers:
+                while self.rfile.readline().strip():
+                    pass
         self.server.used.add(self)
         self.send_response(status)
         self.send_header("Content-Length", "0")
@@ -134,6 +137,21 @@ def test_an_unread_body_is_not_shown_to_the_next_visitor(share, status):
             assert send(method, status).status == status
             following = send("GET")
             assert following.status == 200 and SECRET not in following.body
+
+
+def test_a_refused_chunked_body_ends_its_connection(node, host, share):
+    """The agent can't tell whether the service has read it."""
+    with Web(reads_every_body=True) as web:
+        send = share(web)
+        for method, status in ("POST", 302), ("PUT", 401), ("GET", 404), ("POST", 503):
+            assert send("GET").status == send("GET").status == 200
+            with Connection(node.proxy, DEADLINE) as client:
+                head = f"{method} /{status} HTTP/1.1\r\nHost: {host}\r\nTransfer-Encoding: chunked\r\n\r\n"
+                client.send(head.encode() + chunk(SECRET) + chunk(b""))
+                refusal = client.read_response()
+            following = send("GET")
+            assert (refusal.status, following.status) == (status, 200)
+            assert following.get("x-connection") != refusal.get("x-connection")
 
 
 def test_the_python_client_reuses_nothing(node, endpoint, host, tmp_path):
