@@ -202,6 +202,9 @@ def test_a_file_of_a_share(site, tmp_path, pattern, kind):
     (file,) = (tmp_path / "piko").glob(pattern)
     intact = file.read_bytes()
     site.disk.damage(file, kind)
+    damaged = file.read_bytes()
     assert re.search(rf"{file.name}(\.damaged|: Input/output error)", share())
     if kind == "unreadable":
         site.check_kept(file, intact)
+    else:
+        assert file.with_name(f"{file.name}.damaged").read_bytes() == damaged
