@@ -135,6 +135,23 @@ def test_limits_and_address_rules_follow_reloads(new_node, real_agent, echo):
     wait_until(is_free, 5 * SLOW, "the closed port")
 
 
+def test_a_flow_must_pass_every_address_list(new_node, real_agent, echo):
+    def deny(number):
+        return {"deny": [f"127.0.0.{number}"]}
+
+    port = udp_port()
+    tenant = {"id": "acme", "auth": {"hmac_secret_key": KEY}, "public": True, "proxy_access": deny(2)}
+    tenant["endpoints"] = [{"match": "echo", "access": deny(3)}]
+    rules = [{"match": "acme/echo", "access": deny(4)}]
+    node = new_node(workers=1, config=ports(udp_entry(port, endpoint_id="acme/echo"), upstream={"tenants": [tenant]}, endpoints=rules))
+    real_agent(node.upstream, "udp", "echo", echo.port, "--connect.token", token(KEY), "--connect.tenant-id", "acme")
+    admitted = Client(port).wait()
+    for number in 2, 3, 4:
+        assert Client(port, source=f"127.0.0.{number}").is_dropped(node, "denied")
+    admitted.wait()
+    assert set(echo.sources) == {admitted.name}
+
+
 def test_tenants_claim_udp_ports_apart_from_tcp_ports(new_node, real_agent, echo, tmp_path):
     port = udp_port()
 
