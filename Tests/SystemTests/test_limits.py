@@ -72,6 +72,13 @@ def test_limit_body_rate(new_node, tunnel, host, chunked):
     assert metric(node, "piko_proxy_requests_too_slow_total") == 1
 
 
+def test_the_body_rate_counts_for_each_second(new_node, tunnel, host):
+    """Half the rate is too little, though each read_timeout brings more than one second's bytes."""
+    node = new_node(workers=1, config="proxy: {http: {read_timeout: 3s, min_body_rate: 1000}}")
+    tunnel(node, agents.Recorder())
+    assert slow_upload(node, host, 0.1, 100, size=50)[0] == 408
+
+
 @pytest.mark.parametrize("size", [1_000, 200_000])
 def test_slow_bodies_are_cut_before_the_answer_is_due(new_node, tunnel, host, size):
     """However long the service may take to answer, and whether the body is pumped or not."""
