@@ -25,6 +25,7 @@ import abilities
 from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
+from peer.secure import connect_flags
 from programs import LIBC, SLOW, metric
 from support.confinement import CLONE_NEWNS, MS_PRIVATE, MS_REC
 from support.fleets import fleet, output, piko, web  # noqa: F401
@@ -318,6 +319,33 @@ def test_damaged_files_and_a_bad_disk_leave_a_device_reachable(fleet, web):
     (fleet.folder / "file").touch()
     homeless = fleet.device("file/state", web)
     assert homeless.logged("cannot save the device's identity") and fleet.fetch(homeless.device) == b"hello"
+
+
+PR_CAPBSET_DROP, CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH = 24, 1, 2
+
+
+def obey_file_modes():
+    """For `before_exec`. The calls fail where there is no such right to lose."""
+    for capability in CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH:
+        LIBC.prctl(PR_CAPBSET_DROP, capability, 0, 0, 0)
+
+
+def test_a_device_that_may_not_read_its_key_keeps_its_identity(fleet, web):
+    fleet.start()
+    first = fleet.device("a", web)
+    assert first.stop() == 0
+    folder = fleet.folder / "a"
+    files = {path: path.read_bytes() for path in folder.iterdir()}
+    flags = [*connect_flags(fleet.nodes[0].upstream), "--enrol.token-file", fleet.enrolment, "--state-dir", folder]
+    for closed in folder / "device.key", folder:
+        closed.chmod(0)
+        agent = fleet.program("agent", "http", "{device}", web, *flags, before_exec=obey_file_modes)
+        try:
+            assert agent.wait() != 0 and "check its owner and mode" in agent.log
+        finally:
+            closed.chmod(0o700)
+    assert files == {path: path.read_bytes() for path in folder.iterdir()}
+    assert fleet.device("a", web).device == first.device
 
 
 MS_RDONLY = 1
