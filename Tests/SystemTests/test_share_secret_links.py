@@ -9,6 +9,7 @@ import pytest
 from clusters import endpoints
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
+from support.api import admin_of
 from support.domain import DEADLINE, Laptop, Site, certificate
 
 UPGRADE = [("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"), ("Sec-WebSocket-Key", "A" * 22 + "==")]
@@ -89,6 +90,29 @@ def test_a_restart_keeps_the_link_unless_it_is_changed_ended_or_damaged(site, la
         path.write_text(text)
         keys.add(run("2d")[0])
     assert len(keys) == 5
+
+
+def test_each_server_tenant_and_endpoint_has_its_own_link(site, service, program, tmp_path):
+    laptop, port, api = Laptop(tmp_path / "home", program), service().port, admin_of(site)
+    for tenant in "acme", "beta":
+        api("PUT", f"tenants/{tenant}", {"domains": [f"{tenant}.localhost"], "public": True})
+
+    def share(server, tenant, endpoint, until="^connected"):
+        """Returns the key that this agent has added."""
+        files = "**/links/*.json"
+        before = set(laptop.home.glob(files))
+        flags = ["--connect.url", server, "--connect.tls.root-cas", certificate() / "cert", "--connect.tenant-id", tenant]
+        laptop.start("agent", "http", endpoint, port, "--secret-link", "1d", *flags, "--connect.token", api.token(tenant)).wait_log(until)
+        added = set(laptop.home.glob(files)) - before
+        assert len(added) == 1, "the agent has taken another's link"
+        return json.loads(added.pop().read_text())["key"]
+
+    places = [("acme", "web"), ("beta", "web"), ("acme", "wiki")]
+    keys = {place: share(site.url, *place) for place in places}
+    for tenant, endpoint in places:
+        statuses = {place: site.get(f"{endpoint}.{tenant}", headers=offer(key)).status for place, key in keys.items()}
+        assert statuses == dict.fromkeys(places, 403) | {(tenant, endpoint): 200}
+    assert share(f"https://127.0.0.1:{site.port}", "acme", "web", until="^started") not in keys.values()
 
 
 def test_the_end_closes_websockets_at_another_node(clusters, service, program, tmp_path, transport):
