@@ -18,6 +18,15 @@ import Testing
         #expect(!revoked.contains(TokenMarks(), tenant: acme))
     }
 
+    @Test(arguments: ["acme", "beta", "acm", "acme2", "other", ""])
+    func onlyTheNamedTenantsLoseTheirTokens(tenant: String) {
+        let revoked = RevokedTokens([RevokedToken(mark: 7, tenant: "acme"), RevokedToken(mark: 7, tenant: "beta")])
+        let isNamed = ["acme", "beta"].contains(tenant)
+        for marks in [TokenMarks(subject: 7), TokenMarks(id: 7)] {
+            #expect(revoked.contains(marks, tenant: Array(tenant.utf8)) == isNamed)
+        }
+    }
+
     @Test func aTokenSaysWhomItStandsFor() throws {
         let verifier = try verifier()
         let token = Array(signed(#"{"sub":"joe","jti":"\#(String(repeating: "x", count: 200))"}"#).utf8)
