@@ -81,6 +81,20 @@ private let ada = key("ada")
         #expect(map.merge(old.all, now: 10).changed == [])
     }
 
+    @Test func eachRecordExpiresAtItsOwnTime() throws {
+        let ends: [UInt64] = [30, 10, 40, 20]
+        var map = RecordMap()
+        for start: UInt64 in [0, 50] {
+            map = try map.after(ends.map { .set(key("\($0)"), [], expires: start + $0) })
+            for time: UInt64 in 0..<50 {
+                let expired = map.expire(now: start + time)
+                let expected: [RecordKey] = ends.contains(time) ? [key("\(time)")] : []
+                #expect(expired == expected)
+            }
+            #expect(map.isEmpty && map.digest == 0)
+        }
+    }
+
     static let refused: [[RecordChange]] = [
         [.set(ada, [])], [.set(key(String(repeating: "x", count: 1_025)), [])], [.set(RecordKey(RecordKind(""), "x"), [])],
         [.end(key("x"), note: Array(repeating: 0, count: 4_097))], [.set(key("x"), Array(repeating: 0, count: 1 << 20 + 1))],

@@ -76,4 +76,18 @@ import Testing
         let hasRoom = invitations.add([200], life: .seconds(9), now: now)
         #expect(hasRoom && invitations.refusal(of: [3], now: now) != nil && invitations.refusal(of: [0], now: now) == nil)
     }
+
+    @Test func anInvitationEndsOnTimeAndFreesItsPlace() {
+        var invitations = Invitations()
+        var now = SystemClock.now
+        for round in 0..<3 {
+            let secrets = (0...Invitations.countMax).map { [UInt8(round), UInt8($0)] }
+            let added = secrets.filter { invitations.add($0, life: .seconds(9), now: now) }
+            #expect(added.count == Invitations.countMax)
+            #expect(added.allSatisfy { invitations.refusal(of: $0, now: now + .milliseconds(8_999)) == nil })
+            let end = now + .seconds(9)
+            #expect(added.allSatisfy { invitations.refusal(of: $0, now: end) == "the token has expired" })
+            now = end
+        }
+    }
 }
