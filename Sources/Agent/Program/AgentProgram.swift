@@ -464,6 +464,10 @@ final class AgentProgram {
     private var overlap: CallbackTimer?
 
     private func startSuccessor() {
+        guard screen == nil || !logsToTerminal else {
+            upgradeFailed("the new process would leave this terminal, and Ctrl+C could not stop it; restart the share instead")
+            return
+        }
         guard predecessor == nil else {
             upgradeFailed("the previous upgrade is still running")
             return
