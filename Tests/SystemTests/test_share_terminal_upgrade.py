@@ -42,7 +42,7 @@ def test_a_share_with_a_screen_refuses_it_and_goes_on(node, host, share, kind):
 
 
 def test_an_agent_that_only_logs_there_upgrades(share):
-    terminal = share("--output", "text")
+    terminal = share("--log.format", "text")
     terminal.process.send_signal(signal.SIGUSR2)
     terminal.wait("handing over")
     assert terminal.process.wait(DEADLINE) == 0
