@@ -1,8 +1,10 @@
 """An upgrade must not turn a share at a terminal into a process that Ctrl+C and the terminal's end no longer stop."""
 
 import fcntl
+import os
 import signal
 import termios
+from contextlib import suppress
 
 import pytest
 
@@ -28,7 +30,9 @@ def share(node, service, endpoint, host, transport):
 
     yield start
     for terminal in started:
-        terminal.process.kill()
+        # An upgrade leaves a successor in the process group.
+        with suppress(ProcessLookupError):
+            os.killpg(terminal.process.pid, signal.SIGKILL)
         terminal.process.wait()
 
 
