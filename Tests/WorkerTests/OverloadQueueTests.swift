@@ -76,9 +76,9 @@ import Testing
         let rows: [(requests: Int, isSecure: Bool, sorts: Int, admitted: Int)] = [
             (0, true, 16, 64),
             (0, false, 0, 256),
-            (1, true, 0, 4),
-            (16, true, 0, 64),
-            (16, true, 16, 16),
+            (1, true, 0, 3),
+            (16, true, 0, 48),
+            (16, true, 16, 12),
             (1 << 20, true, 0, 256),
         ]
         for row in rows {
@@ -98,12 +98,12 @@ import Testing
 
     @Test func aTurnBetweenRequestsIsNotIdle() {
         var share = IntakeShare()
-        let granted = [0, 1, 0, 1, 0, 0, 0, 0, 1].map { requests in
+        let granted = [0, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1].map { requests in
             share.beginTurn(requests: requests)
             defer { if share.hasCredit { share.admitted(withHandshake: true) } }
             return share.hasCredit
         }
-        #expect(granted == [true, true, false, false, false, false, true, true, true])
+        #expect(granted == [true, true, false, false, false, false, false, false, false, false, false, true, true, true])
     }
 
     @Test func firstBytesNameTheirTarget() {

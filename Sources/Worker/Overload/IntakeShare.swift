@@ -4,9 +4,9 @@
 struct IntakeShare {
     private static let price = (sort: 12, plain: 16, secure: 64)
     private static let creditMax = 256
-    private static let creditOfRequest = 4
+    private static let creditOfRequest = 3
     /// A busy worker also has turns without a request, in which responses arrive.
-    private static let busyTurnsOfRequest = 3
+    private static let busyTurnsOfRequest = 8
 
     private var credit = 0
     private var busyTurns = 0
