@@ -34,7 +34,9 @@ class Visitors:
     def line(self) -> str:
         if line := self.process.stdout.readline():
             return str(line)
-        raise Failure(f"{self.system.name}: {self.process.stderr.read().strip() or 'the load ended early'}")
+        reason = self.process.stderr.read().strip() or "the load ended early"
+        logs = "\n".join(program.tail() for program in self.system.roles.values())
+        raise Failure(f"{self.system.name}: {reason}\n{logs}")
 
     def close(self) -> None:
         self.process.kill()
