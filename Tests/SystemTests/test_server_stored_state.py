@@ -4,6 +4,7 @@ import contextlib
 import json
 import shutil
 import subprocess
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -76,16 +77,25 @@ def problems(node, kind):
     return [row["text"] for row in status(node, "problems")["problems"] if row["problem"] == kind]
 
 
-def test_a_volume_that_comes_late_is_merged(server):
+@pytest.fixture(params=[None, "/dev/shm"], ids=["disk", "memory"])
+def volumes(request):
+    """A folder for state folders. In memory, a write ends before the node's next timer."""
+    with tempfile.TemporaryDirectory(dir=request.param) as folder:
+        yield Path(folder)
+
+
+def test_a_volume_that_comes_late_is_merged(volumes, server):
+    server.state = volumes / "state"
+    server.state.mkdir()
     server.start()
     server.use("old", 3)
     assert server.node.stop() == 0
-    server.state.rename(server.folder / "volume")
+    server.state.rename(volumes / "volume")
     server.state.mkdir()
     server.start()
     server.use("early", 2)
-    server.state.rename(server.folder / "hidden")
-    (server.folder / "volume").rename(server.state)
+    server.state.rename(volumes / "hidden")
+    (volumes / "volume").rename(server.state)
     assert server.setup.offer(server.node, "thief", "host=old.customer.test", tenant="acme").startswith("409")
     server.restart()
     assert server.held() == (["early", "old"], 5) and not list(server.state.glob("*.lost-*"))

@@ -375,6 +375,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private func answerWhenSaved(_ leases: [Lease], _ line: OfferLine, at worker: UInt32, _ answer: @escaping () -> Void) {
         holdings[worker]?[line.tunnel]?.isWaiting = true
         store.whenSaved(leases) { [unowned self] isSaved in
+            // The write may have merged a file in which another endpoint owns the name.
+            if hasLosses { flush() }
             guard holdings[worker]?[line.tunnel] != nil else { return }
             if isSaved {
                 holdings[worker]?[line.tunnel]?.isWaiting = false
