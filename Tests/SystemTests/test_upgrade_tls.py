@@ -59,6 +59,8 @@ def test_many_upgrades(new_node, real_agent, original, demo):
     joined = [f"device-{number}" for number in range(scaled(20, 9))]
     for number, name in enumerate(joined):
         join(kinds[number % 3], name)
+        # A fast machine upgrades faster than agents leave the old workers, and reload.max_generations is 8.
+        wait_until(lambda: len({worker["generation"] for worker in old_workers(node)}) < 6, 30 * SLOW, lambda: old_workers(node))
         changed(node, "upgrade")
     # One worker has the WebSocket's client, and one its tunnel.
     wait_until(lambda: [worker["generation"] for worker in old_workers(node)] in ([1], [1, 1]), 30 * SLOW, lambda: old_workers(node), 0.2)
