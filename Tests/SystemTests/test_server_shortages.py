@@ -176,6 +176,8 @@ def test_a_serving_worker_gets_its_automatic_certificate_again(setup, shortage, 
     name = f"app.{DOMAIN}"
     setup.agent(node, "app")
     issued(node, name)
+    # Otherwise the old worker's receipt of the certificate would count below.
+    wait_until(lambda: setup.serial(node, name), HEALING_TIME, node.tail)
     # The bundle and the shared memory come first. A worker that misses those never starts.
     with shortage.of("worker receive other", nth=3):
         mark = node.mark()
