@@ -176,7 +176,7 @@ def test_a_serving_worker_gets_its_automatic_certificate_again(setup, shortage, 
     name = f"app.{DOMAIN}"
     setup.agent(node, "app")
     issued(node, name)
-    # Otherwise the old worker's receipt of the certificate would count below.
+    # The shortage counts every worker's calls, so the old worker must have its certificate first.
     wait_until(lambda: setup.serial(node, name), HEALING_TIME, node.tail)
     # The bundle and the shared memory come first. A worker that misses those never starts.
     with shortage.of("worker receive other", nth=3):
