@@ -29,6 +29,10 @@ enum Capability: CaseIterable {
     case lostSettings
     /// The value `auto` of `proxy.reconnect_wait` and `cluster.ready_timeout`.
     case automaticWaits
+    /// Announces in gossip which kinds of records it holds.
+    case recordLevels
+    /// The key `affinity` of a rule, and gossip's notes about the listeners of such endpoints.
+    case affinity
 
     /// The first release that has it.
     var release: Release {
@@ -40,6 +44,7 @@ enum Capability: CaseIterable {
         case .eventOptions, .tokenList, .adminHost: .v7
         case .ruleMark: .v9
         case .lostSettings, .automaticWaits: .v10
+        case .recordLevels, .affinity: .v11
         }
     }
 
@@ -65,7 +70,7 @@ enum Capability: CaseIterable {
 
 /// A release that added capabilities: `v3` is 0.3.0. Its words are on the wire, and never change.
 enum Release: CaseIterable {
-    case v3, v4, v5, v6, v7, v9, v10
+    case v3, v4, v5, v6, v7, v9, v10, v11
 
     /// Follows a "+" in a node's version. A note would not do, because notes outlast a rollback.
     var mark: String {
@@ -77,6 +82,7 @@ enum Release: CaseIterable {
         case .v7: "hosting"
         case .v9: "disks"
         case .v10: "unattended"
+        case .v11: "sessions"
         }
     }
 
