@@ -1,5 +1,6 @@
 """Connections to a service that only look reusable: the service closes them silently, or leaves a request's body unread."""
 
+import contextlib
 import http.server
 import threading
 import time
@@ -37,6 +38,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 while self.rfile.readline().strip():
                     pass
         self.server.used.add(self)
+        if self.server.gathering and self.server.gathering.wait() == 0:
+            self.server.gathered = time.monotonic()
         self.send_response(status)
         self.send_header("Content-Length", "0")
         self.send_header("X-Connection", str(id(self)))
@@ -53,6 +56,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 class Web(Threads):
     request_queue_size = 128
+    gathering = None
 
     def __init__(self, slots=1000, closes_silently=False, reads_every_body=False):
         self.slots = threading.Semaphore(slots)
@@ -73,6 +77,11 @@ def share(node, real_agent, endpoint, host):
         return request(node.proxy, method, f"/{status}", host=host, body=b"" if method == "GET" else body, timeout=DEADLINE)
 
     return start
+
+
+def counter(port, name):
+    lines = request(("127.0.0.1", port), target="/metrics", host="m").body.decode().splitlines()
+    return sum(int(line.split()[1]) for line in lines if line.startswith(name))
 
 
 def wait_for_reuse(send):
@@ -112,7 +121,19 @@ def test_a_busy_service_that_gets_only_posts_keeps_its_connections(share):
         before = len(web.used)
         assert all(send().status == 200 for _ in range(50))
         assert len(web.used) == before
-        wait_until(lambda: len(web.used - web.closed) <= 17, DEADLINE, "few open connections")
+        wait_until(lambda: len(web.used - web.closed) <= 2, DEADLINE, "few open connections")
+
+
+@pytest.mark.parametrize("method, size", [("POST", 10), ("PUT", 100_000)])
+def test_unrepeatable_requests_leave_a_new_service_one_idle_connection(share, method, size):
+    """A service such as uvicorn may refuse requests while too many connections are open."""
+    with Web() as web:
+        send = share(web)
+        for _ in range(20):
+            assert send(method, body=bytes(size)).status == 200
+            wait_until(lambda: len(web.used - web.closed) == 1, DEADLINE, "one open connection")
+        # Django logs a reset as an error.
+        assert not web.resets
 
 
 def test_two_answers_on_one_connection_are_proof(share):
@@ -183,21 +204,39 @@ def test_an_ntlm_login_with_a_body_keeps_its_connection(node, host, share):
         assert len({answer.get("x-connection") for answer in answers}) == 1
 
 
-def test_only_a_flood_of_refusals_gets_resets(node, host, share):
+@pytest.mark.parametrize("transport", ["mux"])
+def test_only_a_flood_of_refusals_keeps_its_connections(node, host, share):
+    """Each close holds a local port, also in a forwarder such as docker-proxy, which turns a reset into a close."""
     with Web(reads_every_body=True) as web, Connection(node.proxy, DEADLINE) as client:
         port = free_port()
         send = share(web, "--server.enabled", "--server.bind-addr", f"127.0.0.1:{port}")
-        assert all(send("POST", 302).status == 302 for _ in range(40))
-        wait_until(lambda: web.used <= web.closed, DEADLINE, "the closes")
+        assert send("GET").status == send("GET").status == 200
+        began, connections = time.monotonic(), []
+        while len(connections) - len(set(connections)) < 20:
+            connections.append(client.request("POST", "/302", body=SECRET, host=host).get("x-connection"))
+            if time.monotonic() - began > 2 + len(connections) / 100:
+                pytest.skip("this machine is too slow for a flood")
+            assert len(set(connections)) <= 1_002 + 50 * (time.monotonic() - began)
+        assert len(set(connections[:1_000])) == 1_000
+        assert counter(port, "piko_agent_kept_after_refusal_total") in (20, 21)
         # Django logs a reset as an error.
         assert not web.resets
 
-        began = time.monotonic()
-        assert all(client.request("POST", "/302", body=SECRET, host=host).status == 302 for _ in range(200))
-        wait_until(lambda: web.used <= web.closed, DEADLINE, "the closes")
-        assert 200 - len(web.resets) <= 51 + 50 * (time.monotonic() - began)
-        metrics = request(("127.0.0.1", port), target="/metrics", host="m").body.decode().splitlines()
-        assert [int(line.split()[1]) for line in metrics if line.startswith("piko_agent_idle_resets_total")] == [len(web.resets)]
+
+def test_surplus_connections_are_reset_beyond_the_budget_of_closes(node, host, share):
+    with Web() as web, contextlib.ExitStack() as stack:
+        port = free_port()
+        share(web, "--server.enabled", "--server.bind-addr", f"127.0.0.1:{port}")
+        # The service answers all at once, so they end before it has shown anything.
+        web.gathering = threading.Barrier(100, timeout=DEADLINE)
+        clients = [stack.enter_context(Connection(node.proxy, DEADLINE)) for _ in range(100)]
+        for client in clients:
+            client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: 1\r\n\r\nx")
+        assert all(client.read_response("POST").status == 200 for client in clients)
+        resets = counter(port, "piko_agent_idle_resets_total")
+        wait_until(lambda: len(web.resets) == resets, DEADLINE, "the resets")
+        # Each 20 ms between the first answer and the last permit another close.
+        assert resets <= 49 and (resets > 0 or time.monotonic() - web.gathered > 0.9)
 
 
 def test_refusals_leave_the_closes_that_free_a_slot(share):

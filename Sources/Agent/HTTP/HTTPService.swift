@@ -235,6 +235,8 @@ private final class ServiceUpstream: HTTPUpstream {
     private var answers = 0
     /// Whether the service may have left the request's body unread. It would take that body for the next visitor's request.
     var mayHoldBody = false
+    /// Whether its request could not have been sent again.
+    var carriesUnrepeatable = false
 
     init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?, reuse: ReuseWatch?) {
         self.slots = slots
@@ -270,9 +272,12 @@ private final class ServiceUpstream: HTTPUpstream {
     override func becameIdle() {
         answers += 1
         if answers > 1 { reuse?.note(.secondAnswer) }
-        // A login belongs to its connection, which no other visitor gets.
-        if mayHoldBody, !isDedicated, let reuse { return reuse.end(self) }
         if isOutdated || hasShrunkBuffer { return giveUp() }
+        // A login belongs to its connection, which no other visitor gets.
+        if !isDedicated, let reuse {
+            if exchange(&mayHoldBody, with: false) { reuse.endAfterRefusal(self) }
+            if isIdle, carriesUnrepeatable { reuse.endIfSurplus(self) }
+        }
         slots?.check()
     }
 }
@@ -416,14 +421,14 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private func begin(on upstream: HTTPUpstream) {
         let hasBody = head.isChunked || head.contentLength ?? 0 > 0
         bodyCarrier = hasBody && !service.context.settings.isServiceSecure ? upstream as? ServiceUpstream : nil
+        (upstream as? ServiceUpstream)?.carriesUnrepeatable = isUnrepeatable
         proceed(with: upstream)
     }
 
+    private var isUnrepeatable: Bool { !head.method.isIdempotent || hasLongBody }
+
     private func sendOverHTTP1() {
-        if !head.method.isIdempotent || hasLongBody, let reuse = service.reuse, !reuse.permitsReuse() {
-            reuse.makeRoom()
-            return proceedWithNewConnection()
-        }
+        if isUnrepeatable, service.reuse?.permitsReuse() == false { return proceedWithNewConnection() }
         // A long body can't be sent again when a kept connection turns out to be dead.
         let isFresh = service.pool.next.map { context.loop.now - $0.idleSince < HTTPUpstream.doubtAfter } ?? false
         if head.method.isIdempotent || !hasLongBody || isFresh, runs < RunCount.max - 1, let kept = service.pool.take() {

@@ -6,15 +6,13 @@ internal import PikoTransport
 
 /// Applies `ReuseMachine` to one pool, and ends the connections that must not be used again.
 final class ReuseWatch {
-    /// While the service has shown nothing, each POST leaves another idle connection behind. This many are enough to find out.
-    private static let unprovenMax = 16
-
     private let loop: Loop
     private let pool: UpstreamPool
     private let metrics: EndpointMetrics
     private var machine = ReuseMachine()
-    /// Separate from the budget of `SlotMachine`, so that refused requests can't use up its closes.
-    private var closes = CloseBudget(burstMax: 50)
+    /// Each rule has its own budget, as `SlotMachine` has, so that a flood of one kind can't use up another rule's closes.
+    private var surplusCloses = CloseBudget(burstMax: 50)
+    private var refusalCloses = CloseBudget(burstMax: 1_000)
 
     init(_ loop: Loop, pool: UpstreamPool, metrics: EndpointMetrics) {
         self.loop = loop
@@ -34,16 +32,20 @@ final class ReuseWatch {
         return machine.keepsConnections
     }
 
-    /// A request dials although connections are idle. The oldest stay, because they will be the proof.
-    func makeRoom() {
-        guard pool.count >= Self.unprovenMax, let newest = pool.next else { return }
-        end(newest)
-    }
-
-    /// Ends an idle connection. A reset holds no local port, but servers such as Django's log it as an error.
-    func end(_ upstream: HTTPUpstream) {
-        if closes.take(now: loop.now) { return upstream.giveUp() }
+    /// A connection has become idle after a request that can't be repeated. It ends unless the next such request may take it.
+    /// The only idle one stays, because it will be the proof.
+    func endIfSurplus(_ upstream: HTTPUpstream) {
+        guard pool.count > 1, !permitsReuse() else { return }
+        // A reset holds no local port, but servers such as Django's log it as an error.
+        if surplusCloses.take(now: loop.now) { return upstream.giveUp() }
         metrics.serviceResets += 1
         upstream.resetIfIdle()
+    }
+
+    /// A connection has become idle, and the service may have left a body unread on it.
+    /// In a flood it stays. Resets would not help: a forwarder such as docker-proxy turns them into closes, and runs out of ports.
+    func endAfterRefusal(_ upstream: HTTPUpstream) {
+        if refusalCloses.take(now: loop.now) { return upstream.giveUp() }
+        metrics.keptAfterRefusal += 1
     }
 }

@@ -60,6 +60,7 @@ final class EndpointMetrics {
     var slotLimitHits: UInt64 = 0
     /// See `ReuseWatch`.
     var serviceResets: UInt64 = 0
+    var keptAfterRefusal: UInt64 = 0
 
     init(endpoint: String) {
         self.endpoint = endpoint
@@ -124,6 +125,8 @@ enum AgentMetricsText {
         for endpoint in endpoints { metrics.value(endpoint.slotLimitHits, [("endpoint", endpoint.endpoint)]) }
         metrics.family("piko_agent_idle_resets_total", .counter, "Idle connections to the service that were reset to spare local ports.")
         for endpoint in endpoints { metrics.value(endpoint.serviceResets, [("endpoint", endpoint.endpoint)]) }
+        metrics.family("piko_agent_kept_after_refusal_total", .counter, "Connections kept in a flood of refused request bodies.")
+        for endpoint in endpoints { metrics.value(endpoint.keptAfterRefusal, [("endpoint", endpoint.endpoint)]) }
     }
 
     /// Appends the metrics of the listeners' connections to the server.
