@@ -72,25 +72,26 @@ private func plan(_ choice: NodeChoice, _ names: String, home: Character? = nil,
 
     @Test func anOutageOfTheOwnNetworkIsNoFaultOfANode() {
         var choice = NodeChoice()
-        choice.demote(address("a"), for: .silent, now: start)
+        choice.suspect(address("a"), now: start)
         choice.demote(address("b"), for: .failed, now: start)
         choice.stalled()
         #expect(plan(choice, "abc") == "ac...b")
+        #expect(choice.answerLimit(at: address("a"), roundTrip: .zero, now: start) == nil)
         choice.reachedNobody()
         #expect(plan(choice, "abc") == "abc")
     }
 
-    @Test func aSuspectRacesAsBeforeAndHasOneShortHandshake() {
+    @Test func aSuspectRacesAsBeforeAndMustAnswerSoon() {
         var choice = NodeChoice()
         func limit(_ name: Character, roundTrip: Int = 0) -> Duration? {
-            choice.handshakeLimit(at: address(name), roundTrip: .milliseconds(roundTrip), now: start)
+            choice.answerLimit(at: address(name), roundTrip: .milliseconds(roundTrip), now: start)
         }
         choice.suspect(address("a"), now: start)
         #expect(plan(choice, "abc") == "abc")
         #expect(limit("a") == .seconds(2))
         #expect(limit("a", roundTrip: 800) == .milliseconds(5_200))
         #expect(limit("b") == nil)
-        choice.acquit(address("a"))
+        choice.worked(address("a"), since: start)
         #expect(limit("a") == nil)
 
         // Other listeners notice the silence after the first one has tried the node.

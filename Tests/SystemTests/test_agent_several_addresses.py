@@ -1,14 +1,20 @@
 """A server's name has an address for each node."""
 
+import contextlib
 import json
+import select
+import socket
+import socketserver
+import ssl
 
 import pytest
 
 import abilities
 from peer.http1 import request, wait_until
-from programs import SLOW, metric
+from programs import SLOW, certificate_folder, metric
 from support.confinement import with_hosts
 from support.own_faults import frozen
+from support.poor_link import Threads
 from support.udp import own_network  # noqa: F401
 
 pytestmark = abilities.NAMESPACES.needed
@@ -36,15 +42,35 @@ def test_a_refusal_counts_only_if_no_other_address_admits(new_node, start):
     assert not agent.logged("connect failed")
 
 
-def test_without_tls_an_agent_leaves_a_silent_node_at_once(new_node, start):
-    nodes = {f"{host}:8001": new_node(workers=1, ports=PORTS, host=host) for host in ("127.0.0.1", "127.0.0.2")}
-    agent = start(["web"], keep_alive="15s", timeout="10m")
-    first = agent.wait_log("^connected$")["addr"]
-    # After a request, the agent pings often.
-    request(nodes[first].proxy, host="web.example.com")
-    mark = agent.mark()
-    with frozen(nodes[first].processes()):
-        assert agent.wait_log("^connected$", timeout=60, after=mark)["addr"] != first
+class Terminator(socketserver.BaseRequestHandler):
+    """Ends TLS in front of the node that has the same address."""
+
+    def handle(self):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(f"{certificate_folder().name}/cert", f"{certificate_folder().name}/key")
+        node = (self.request.getsockname()[0], 8001)
+        with contextlib.suppress(OSError), context.wrap_socket(self.request, server_side=True) as front, socket.create_connection(node) as back:
+            while data := (source := select.select([front, back], [], [])[0][0]).recv(65_536):
+                (back if source is front else front).sendall(data)
+
+
+@pytest.mark.parametrize("has_terminator", [False, True], ids=["without TLS", "behind a TLS terminator"])
+def test_a_hung_node_gets_only_a_short_time_for_its_answer(new_node, start, has_terminator):
+    nodes = {host: new_node(workers=1, ports=PORTS, host=host) for host in ("127.0.0.1", "127.0.0.2")}
+
+    def host_of(line):
+        return line["addr"].partition(":")[0]
+
+    with Threads("0.0.0.0", Terminator) as terminator:
+        tls = {"url": f"https://piko.test:{terminator.server_address[1]}", "tls": {"root_cas": f"{certificate_folder().name}/cert"}}
+        agent = start(["web"], keep_alive="15s", timeout="10m", transport="mux", **(tls if has_terminator else {}))
+        first = host_of(agent.wait_log("^connected$"))
+        # After a request, the agent pings often.
+        request(nodes[first].proxy, host="web.example.com")
+        mark = agent.mark()
+        with frozen(nodes[first].processes()):
+            assert host_of(agent.wait_log("^connected$", timeout=60, after=mark)) != first
+        agent.kill()
 
 
 def test_data_connections_go_to_their_sessions_node(new_node, start):

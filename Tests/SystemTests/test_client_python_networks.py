@@ -95,10 +95,12 @@ def test_silence_alone_demotes_no_node(client, monkeypatch):
         assert peer_of(way) == near.server_address
 
 
-def test_a_silent_node_that_hangs_gets_one_short_chance(client, monkeypatch):
-    monkeypatch.setattr(client.server, "DOUBTED_SECONDS", 0.1)
-    with Node(ANSWER) as hung, Node(ANSWER) as other:
-        hung.is_awake.clear()
+@pytest.mark.parametrize("has_terminator", [False, True])
+def test_a_silent_node_that_hangs_gets_one_short_chance(client, monkeypatch, has_terminator):
+    monkeypatch.setattr(client.server, "DOUBTED_SECONDS", 0.5)
+    with Node() as hung, Node(ANSWER) as other:
+        if not has_terminator:
+            hung.is_awake.clear()
         way = connector(client, monkeypatch, hung.server_address, other.server_address)
         # A recent failure of the other node lets the hung one win the race.
         way.avoid(other.server_address)
@@ -118,6 +120,19 @@ def test_the_only_address_gets_the_usual_time(client, monkeypatch):
         way = connector(client, monkeypatch, node.server_address)
         way.doubt(node.server_address)
         assert peer_of(way) == node.server_address
+
+
+def test_a_proxy_gets_the_usual_time(client, monkeypatch, peers):
+    monkeypatch.setattr(client.server, "DOUBTED_SECONDS", 0)
+    proxy = peers.call(ConnectProxy().start())
+    with Node(ANSWER) as node:
+        node.is_awake.clear()
+        threading.Timer(0.5, node.is_awake.set).start()
+        way = connector(client, monkeypatch, proxy.address, proxy.address, proxy_url="http://proxy.test:3128")
+        way.url = client.server.URL(f"127.0.0.1:{node.server_address[1]}", "the server", "https")
+        way.doubt(proxy.address)
+        assert peer_of(way) == proxy.address
+    peers.call(proxy.stop())
 
 
 def test_a_broken_proxy_gives_way_to_its_other_address(client, monkeypatch, peers):

@@ -41,6 +41,8 @@ package final class ChannelDial {
     private var socket: Stream?
     /// The address that accepted TCP. A socket no longer knows it after a reset.
     private(set) var peer: SocketAddress?
+    /// When the peer must have answered the caller's request. Only a node that was silent has such a deadline.
+    private(set) var answerDeadline = Instant.never
     /// What came of the channel's bytes with the proxy's answer.
     package private(set) var early: [UInt8] = []
 
@@ -103,6 +105,7 @@ package final class ChannelDial {
         case .success(let stream):
             socket = stream
             prepare(stream)
+            if let limit = dialer.answerLimit(at: peer, over: stream, for: choice) { answerDeadline = loop.now + limit }
             if let tunnel { askInTurn(tunnel, over: stream) } else { secure(stream) }
         }
     }
@@ -149,7 +152,7 @@ package final class ChannelDial {
             return
         }
         let began = loop.now
-        let limit = min(dialer.handshakeLimit(at: peer, over: stream, for: choice) ?? Self.handshakeMax, Self.handshakeMax)
+        let limit = min(answerDeadline, began + Self.handshakeMax) - began
         start = TLSStart(
             tls.engine, over: stream, context: tls.context.latest(), name: tls.name, limit: timeLeft(limit)
         ) { [self] channel, failure in
@@ -165,7 +168,6 @@ package final class ChannelDial {
     }
 
     private func noteHandshake(with peer: SocketAddress, since began: Instant, succeeded: Bool) {
-        dialer.learn(for: choice) { $0.acquit(peer) }
         guard succeeded else { return dialer.learn(for: choice) { $0.demote(peer, for: .failed, now: loop.now) } }
         // A session's address has worked only when the node has accepted the session.
         if case .lastGood = choice { dialer.learn(for: choice) { $0.worked(peer, since: began) } }

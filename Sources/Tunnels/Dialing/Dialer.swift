@@ -221,10 +221,10 @@ package final class Dialer {
         }
     }
 
-    /// See `NodeChoice.handshakeLimit`. It applies only to sessions that have another address to go to.
-    func handshakeLimit(at peer: SocketAddress?, over stream: Stream, for choice: AddressChoice) -> Duration? {
+    /// See `NodeChoice.answerLimit`. It applies only to sessions that have another address to go to.
+    func answerLimit(at peer: SocketAddress?, over stream: Stream, for choice: AddressChoice) -> Duration? {
         guard case .nearest = choice, listed.count > 1, let peer else { return nil }
-        return sessions.handshakeLimit(at: peer, roundTrip: stream.sendState?.roundTrip ?? .zero, now: loop.now)
+        return sessions.answerLimit(at: peer, roundTrip: stream.sendState?.roundTrip ?? .zero, now: loop.now)
     }
 
     /// Updates what dials with that choice know.

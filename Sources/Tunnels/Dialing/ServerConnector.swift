@@ -221,9 +221,12 @@ package final class ServerConnector {
     func trust(_ address: SocketAddress, since start: Instant) { dialer.sessions.worked(address, since: start) }
 
     /// A connection for a plain request, to the node that a session would choose. `completion` runs once, later.
-    func dial(within time: Duration, completion: @escaping (Result<Channel, DialError>) -> Void) {
+    func dial(within time: Duration, completion: @escaping (Result<Channel, DialError>, _ answerDeadline: Instant) -> Void) {
         var pending: AnyObject?
-        let done: (Result<Channel, DialError>) -> Void = { result in withExtendedLifetime(pending.take()) { completion(result) } }
+        let done: (Result<Channel, DialError>) -> Void = { result in
+            let answerDeadline = (pending as? ChannelDial)?.answerDeadline ?? .never
+            withExtendedLifetime(pending.take()) { completion(result, answerDeadline) }
+        }
         do throws(ConfigError) {
             let (dialer, tunnel) = try way()
             pending = ChannelDial(
@@ -421,6 +424,7 @@ package final class ConnectAttempt {
     private func dialed(_ result: Result<Channel, DialError>) {
         let early = dial?.early ?? []
         let dialedPeer = dial?.peer
+        let answerDeadline = min(deadline, dial?.answerDeadline ?? .never)
         dial = nil
         switch result {
         case .failure(let error):
@@ -448,7 +452,7 @@ package final class ConnectAttempt {
             prepareEarlyData(&request)
             upgrade = UpgradeClient(
                 connector.loop, over: channel, isConnected: true, early: early, request: request,
-                timeout: deadline - connector.loop.now
+                timeout: answerDeadline - connector.loop.now
             ) { [self] result in upgraded(result, over: channel, peer: peer, local: local) }
             if isEarly { target.earlyData?.begin(over: channel) }
         }

@@ -53,8 +53,6 @@ struct NodeChoice {
         case refused
         /// The peer accepted TCP, and then failed TLS or gave no answer.
         case failed
-        /// An established session fell silent, and no TLS handshake can test its node. The cause may be this machine's own network.
-        case silent
     }
 
     private struct Demotion {
@@ -68,7 +66,7 @@ struct NodeChoice {
     static let headStart = Duration.milliseconds(1_500)
     /// How long other listeners use the winner of a race.
     static let winnerTime = Duration.seconds(5)
-    /// A suspect has this long for TLS, and four round trips more.
+    /// A suspect has this long to accept a session, and four round trips more.
     private static let suspectTime = Duration.seconds(2)
     private static let demotionsMax = 4 * DialMachine.addressesMax
 
@@ -129,8 +127,8 @@ struct NodeChoice {
         demotions.contains { $0.address == address && now - $0.time < Self.demotionTime }
     }
 
-    /// How long TLS may take at an address that has won a race. Nil: as long as usual.
-    func handshakeLimit(at address: SocketAddress, roundTrip: Duration, now: Instant) -> Duration? {
+    /// How long the winner of a race has from its TCP handshake until its answer. Nil: as long as usual.
+    func answerLimit(at address: SocketAddress, roundTrip: Duration, now: Instant) -> Duration? {
         let isSuspect = suspects.contains { $0.address == address && now - $0.time < Self.demotionTime }
         // A demoted address has won because no other answers, so leaving it gains nothing.
         guard isSuspect, !isDemoted(address, now: now) else { return nil }
@@ -139,15 +137,13 @@ struct NodeChoice {
 
     // MARK: Events
 
-    /// A session has fallen silent. Its address races as before, but its next TLS handshake must soon show that the node is alive.
+    /// A session has fallen silent. Its address races as before, but the node must soon accept the next session.
+    /// A TLS handshake proves too little, because it may end at a terminator in front of the node.
     mutating func suspect(_ address: SocketAddress, now: Instant) {
-        acquit(address)
+        suspects.removeAll { $0.address == address }
         if suspects.count == Self.demotionsMax { suspects.removeFirst() }
         suspects.append((address, now))
     }
-
-    /// The node has answered, or its one short handshake is over.
-    mutating func acquit(_ address: SocketAddress) { suspects.removeAll { $0.address == address } }
 
     /// A dial with that plan has chosen the address.
     mutating func won(_ address: SocketAddress, in plan: DialPlan, now: Instant) {
@@ -173,7 +169,6 @@ struct NodeChoice {
     mutating func stalled() {
         winner = nil
         suspects = []
-        demotions = demotions.filter { $0.fault != .silent }
     }
 
     /// A dial has reached no address, so none is worse than the others.

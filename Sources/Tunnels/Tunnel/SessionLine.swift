@@ -70,13 +70,14 @@ extension ServerConnector {
         let all = ["User-Agent: piko/\(BuildInfo.version)"] + tenant + fields
         let request = ClientRequest(.post, url.pathPrefix + path, host: url.authority, fields: all, body: [])
         let time = min(timeout, .seconds(15))
-        let client = HTTPClient(loop, deadline: loop.now + time, bytesMax: CallStream.bytesMax)
-        dial(within: time) { [self] result in
+        let deadline = loop.now + time
+        dial(within: time) { [self] result, answerDeadline in
             switch result {
             case .failure(let error): completion(.failure(ConnectError(status: nil, description: error.description)))
             case .success(let channel):
                 let peer = channel.peer
                 postedTo = peer
+                let client = HTTPClient(loop, deadline: min(deadline, answerDeadline), bytesMax: CallStream.bytesMax)
                 client.send(request, over: channel) { [self] outcome in
                     if case .failure = outcome, let peer { demote(peer, for: .failed) }
                     channel.close()

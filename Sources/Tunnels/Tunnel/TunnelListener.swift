@@ -97,8 +97,6 @@ package final class TunnelListener {
     private var isWayOutdated = false
     /// The connector that made the current session.
     private var sessionConnector: ServerConnector?
-    /// Whether that session's TLS ends at its node, so that a handshake shows whether the node is alive.
-    private var hasNodeTLS = false
     /// The address that the next attempt prefers, because it replaces a healthy session there.
     private var home: SocketAddress?
     private var attemptBegan = Instant.never
@@ -235,7 +233,7 @@ package final class TunnelListener {
     private func suspectSilentNode() {
         home = nil
         guard let way, !isWayOutdated else { return }
-        if hasNodeTLS { sessionConnector?.suspect(way.peer) } else { sessionConnector?.demote(way.peer, for: .silent) }
+        sessionConnector?.suspect(way.peer)
     }
 
     /// The server has answered, or sent anything else.
@@ -363,7 +361,6 @@ package final class TunnelListener {
         if let error = claims?.take(connection.upgraded, server: connector.url) { return reject(error) }
         if let peer = connection.peer { connection.server.trust(peer, since: attemptBegan) }
         sessionConnector = connection.server
-        hasNodeTLS = connection.server.url.isSecure && !connection.upgraded.wasRewritten
         home = nil
         nodeTag = connection.upgraded.nodeTag
         if way != nil, current == nil || isDoubted { recovered() }

@@ -28,7 +28,7 @@ ANSWER_SECONDS = 20
 ANSWER_BYTES_MAX = 1024 * 1024
 # A proxy that inspects TLS may never end a refusal's body.
 REFUSAL_SECONDS = 2
-# A node that was silent gets this long for its TLS handshake, and four round trips.
+# A node that was silent gets this long for its answer, and four round trips.
 DOUBTED_SECONDS = 2
 # Many wrong passwords at a proxy would lock the user's account.
 PROXY_PAUSE_SECONDS = 600
@@ -187,11 +187,11 @@ class Connector:
         self._avoided_at[peer] = time.monotonic()
 
     def doubt(self, peer: Address) -> None:
-        """The fault may be our own router's, and the other nodes may be far away. A TLS handshake shows whether the node hangs."""
-        if self._tls and not self._proxy:
-            self._doubted = peer
-        else:
+        """The fault may be our own router's, and the other nodes may be far away. The next attempt shows whether the node hangs."""
+        if self._proxy:
             self.avoid(peer)
+        else:
+            self._doubted = peer
 
     def path(self, endpoint: str) -> str:
         route = "/piko/v1/upstream/" if self._role is Role.AGENT else "/_piko/v1/tcp/"
@@ -261,7 +261,7 @@ class Connector:
         return Outage(text) if status in (408, 500, 503) else Refused(text, status)
 
     async def _dial(self) -> tuple[Socket, float]:
-        """Also returns how long the TLS handshake may take."""
+        """Also returns how long the node has for TLS and its answer."""
         first_hop = self._proxy or self.url
         addresses = await resolve(first_hop.host, first_hop.port)
         began = time.monotonic()
@@ -272,17 +272,10 @@ class Connector:
         return connection, DOUBTED_SECONDS + round(4 * round_trip, 1) if is_doubted else ANSWER_SECONDS
 
     async def _exchange(self, request: Head) -> Answer:
-        connection, handshake_seconds = await self._dial()
-        channel: Channel = connection
+        connection, answer_seconds = await self._dial()
         is_upgraded = False
         try:
-            if self._proxy:
-                await self._pass_proxy(channel, self._proxy)
-            if self._tls:
-                channel = TLS(connection, self._tls, self.url.host)
-                await within(handshake_seconds, channel.shake_hands())
-            await channel.write(bytes(request))
-            head = await _final_head(channel)
+            channel, head = await within(answer_seconds, self._send(connection, request))
             is_upgraded = head.status == 101
             document = {} if is_upgraded else await _document(channel, head)
             return Answer(head, document, connection, WebSocket(channel))
@@ -290,6 +283,16 @@ class Connector:
             if not is_upgraded:
                 self.avoid(connection.peer)
                 connection.close(is_clean=True)
+
+    async def _send(self, connection: Socket, request: Head) -> tuple[Channel, Head]:
+        channel: Channel = connection
+        if self._proxy:
+            await self._pass_proxy(channel, self._proxy)
+        if self._tls:
+            channel = TLS(connection, self._tls, self.url.host)
+            await channel.shake_hands()
+        await channel.write(bytes(request))
+        return channel, await _final_head(channel)
 
     async def _pass_proxy(self, channel: Channel, proxy: URL) -> None:
         request = Head(f"CONNECT {self.url.host_and_port} HTTP/1.1", [("Host", self.url.host_and_port)])
