@@ -10,6 +10,7 @@
 //   mixed     gets 1 MiB for one request in 50. Only the small responses count in the latencies.
 // With a RATE above 0, the connections take turns to send that many requests per second. Each keeps to the endpoint of its SNI.
 // Otherwise each request chooses one at random. The hosts are e0.example, e1.example and so on. Every body is checked.
+// After "Connection: close" or GOAWAY, a connection finishes its requests and is opened again.
 // PREFIX and DOMAIN replace "e" and "example". With them, all connections keep to their SNI, and send a cookie of 330 bytes.
 //
 // It warms up, prints "begin", and waits for an empty line. After the measurement it prints "end" and one JSON object.
@@ -19,7 +20,9 @@
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <sys/epoll.h>
@@ -32,6 +35,7 @@ enum { COOKIE_HEADER = 5, LONG_COOKIE_BYTES = 330 };
 enum { DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW_UPDATE = 8 };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
 static const double WARMUP_SECONDS_MAX = 0.3, WARMUP_SHARE = 0.3;
+static const char CLOSE_LINE[] = "\r\nConnection: close\r\n";
 
 static const char *headers[HEADER_COUNT][2] = {
     {"user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
@@ -56,6 +60,7 @@ struct client {
     SSL *tls;
     char host[64];
     uint32_t requests;
+    bool is_dismissed;
     struct exchange exchanges[PAGE_STREAMS];
     size_t held, queued;
     uint8_t input[INPUT_BYTES], output[OUTPUT_BYTES];
@@ -173,6 +178,7 @@ static void take_http1(struct client *client) {
         require(memcmp(client->input, "HTTP/1.1 200 ", 13) == 0, "a status is not 200");
         head = (size_t)(end + 4 - client->input);
         exchange->has_head = true;
+        client->is_dismissed = memmem(client->input, head, CLOSE_LINE, strlen(CLOSE_LINE)) != NULL;
     }
     check_body(exchange, client->input + head, client->held - head);
     client->held = 0;
@@ -188,6 +194,20 @@ static struct exchange *exchange_of(struct client *client, const uint8_t *frame)
     return &client->exchanges[index];
 }
 
+// The server will not answer the streams beyond the one that its GOAWAY names.
+static void take_goaway(struct client *client, const uint8_t *payload) {
+    uint32_t words[2];
+    memcpy(words, payload, sizeof words);
+    require(words[1] == 0, "the server ended a connection with an error");
+    client->is_dismissed = true;
+    for (int index = 0; index < streams; index += 1) {
+        struct exchange *exchange = &client->exchanges[index];
+        if (!exchange->is_waiting || exchange->stream <= ntohl(words[0])) continue;
+        exchange->is_waiting = false;
+        under_way -= 1;
+    }
+}
+
 // The body proves the status, so response headers are not decoded.
 static void take_http2(struct client *client) {
     size_t used = 0;
@@ -197,7 +217,8 @@ static void take_http2(struct client *client) {
         if (client->held - used < FRAME_HEAD + count) break;
         used += FRAME_HEAD + count;
         uint8_t type = frame[3], flags = frame[4];
-        require(type != RESET && type != GOAWAY, "the server reset a stream or ended a connection");
+        require(type != RESET, "the server reset a stream");
+        if (type == GOAWAY) take_goaway(client, frame + FRAME_HEAD);
         if (type == SETTINGS && !(flags & ACK)) queue_frame(client, SETTINGS, ACK, 0, "", 0);
         if (type == PING && !(flags & ACK)) queue_frame(client, PING, ACK, 0, frame + FRAME_HEAD, 8);
         if (type == DATA) check_body(exchange_of(client, frame), frame + FRAME_HEAD, count);
@@ -239,8 +260,22 @@ static void close_client(struct client *client) {
     SSL_free(client->tls);
 }
 
+static void reopen_client(struct client *client) {
+    close_client(client);
+    *client = (struct client){0};
+    open_client(client);
+}
+
+static bool is_idle(const struct client *client) {
+    for (int index = 0; index < streams; index += 1) {
+        if (client->exchanges[index].is_waiting) return false;
+    }
+    return true;
+}
+
 // Starts as many exchanges as the connection lacks.
 static void fill(struct client *client) {
+    if (client->is_dismissed && !reconnects) return;
     for (int index = 0; index < streams; index += 1) {
         struct exchange *exchange = &client->exchanges[index];
         if (exchange->is_waiting) continue;
@@ -261,12 +296,15 @@ static void receive(struct client *client) {
     do {
         int count = SSL_read(client->tls, client->input + client->held, (int)(INPUT_BYTES - client->held));
         if (count <= 0) {
-            require(SSL_get_error(client->tls, count) == SSL_ERROR_WANT_READ, "a connection ended");
-            return;
+            if (SSL_get_error(client->tls, count) == SSL_ERROR_WANT_READ) return;
+            require(is_idle(client), "a connection ended");
+            ERR_clear_error();
+            return reopen_client(client);
         }
         client->held += (size_t)count;
         (is_http2 ? take_http2 : take_http1)(client);
         if (reconnects && !client->exchanges[0].is_waiting) return close_client(client);
+        if (client->is_dismissed && is_idle(client)) return reopen_client(client);
     } while (SSL_has_pending(client->tls));
 }
 
@@ -348,6 +386,7 @@ int main(int count, char **words) {
     poller = epoll_create1(0);
     clients = calloc((size_t)connections, sizeof *clients);
     require(endpoints > 0 && clients != NULL && pattern_make() == 0, "cannot start");
+    signal(SIGPIPE, SIG_IGN);
     srandom((unsigned)getpid());
     setvbuf(stdout, NULL, _IOLBF, 0);
     for (int index = 0; index < HEADER_COUNT; index += 1) {

@@ -86,7 +86,8 @@ def test_clients_spread_out_when_their_endpoint_gets_busy(start):
     assert all(worker["connections"] > 0 for worker in status(node, "workers")["workers"])
 
 
-def test_http2_clients_are_steered_until_their_endpoint_gets_busy(start, certificates):  # noqa: F811
+def test_http2_clients_stay_when_their_endpoint_gets_busy(start, certificates):  # noqa: F811
+    """httpx and Java's client fail their running requests at a GOAWAY."""
     node, connect = start()
     context = client_context(certificates)
     context.set_alpn_protocols(["h2"])
@@ -96,16 +97,14 @@ def test_http2_clients_are_steered_until_their_endpoint_gets_busy(start, certifi
         steered = metric(node, STEERED)
         assert metric(node, RELAYED) == 0 and steered >= 4
 
-        def dismissed():
-            with connect() as heavy:
-                heavy.request(target="/large", host=HOST)
-            for client in clients:
-                if not client.seen(http2.GOAWAY):
-                    client.ping(or_until=http2.GOAWAY)
-            return sum(bool(client.seen(http2.GOAWAY)) for client in clients)
+        others = [connect() for _ in range(4)]
 
-        wait_until(lambda: dismissed() == steered - 1, 60 * SLOW, "GOAWAY for all steered clients but one")
-        assert not [frame for client in clients for frame in client.seen(http2.GOAWAY) if frame.error_code != 0]
+        def is_dismissed():
+            return any(other.request(target="/large", host=HOST).all("connection") == ["close"] for other in others)
+
+        wait_until(is_dismissed, 60 * SLOW, "an HTTP/1.1 client that is asked to reconnect")
+        assert all(client.request(http2.head(HOST)).body.startswith(b"127.0.0.1") for client in clients)
+        assert not any(client.seen(http2.GOAWAY) for client in clients)
 
 
 @pytest.mark.parametrize("is_shared", [False, True])

@@ -19,14 +19,12 @@ final class HTTP2Client: HTTP2Connection {
     let gate = StreamGate()
     /// Set while the `RequestQueue` leaves its frames in the socket.
     var isPaused = false { didSet { setReading(!isPaused) } }
-    let channelID: ObjectIdentifier
     /// Shared by all streams.
     var refusals = RefusalBudget()
 
     init(_ port: ProxyPort, over channel: Channel, peer: PeerAddress) {
         self.port = port
         self.peer = peer
-        channelID = ObjectIdentifier(channel)
         var limits: HTTP2Limits = HTTP2Limits()
         if port.config.http2.streamsMax == 0 { limits.quietStreamsMax = 900 } else { limits.streamsMax = port.config.http2.streamsMax }
         limits.headerListBytesMax = port.config.http2.headerBytesMax

@@ -1,5 +1,5 @@
-// The TLS clients that siblings have sent here, by endpoint. TLS can't move again. So an endpoint gets only a few, and they are asked to
-// reconnect once it has too much work for one worker.
+// The TLS clients that siblings have sent here, by endpoint. TLS can't move again. So an endpoint gets only a few. Those with
+// HTTP/1.1 are asked to reconnect once it has too much work for one worker. HTTP/2 clients stay, because many fail their requests at a GOAWAY.
 
 import PikoBase
 import PikoReactor
@@ -51,14 +51,14 @@ final class SteeredClients {
             if entry.endpoint.work &- exchange(&entry.work, with: entry.endpoint.work) >= Self.busyWork {
                 entry.busyUntil = loop.now + Self.busyTime
                 // One client is as well off here as anywhere.
-                dismissed.formUnion(entry.channels.dropFirst().map { ObjectIdentifier($0) })
-                entry.channels = Array(entry.channels.prefix(1))
+                let leaving = entry.channels.dropFirst().filter { !$0.agreedOnHTTP2 }
+                dismissed.formUnion(leaving.map { ObjectIdentifier($0) })
+                entry.channels.removeAll { dismissed.contains(ObjectIdentifier($0)) }
             }
             entries[key] = entry.channels.isEmpty && entry.busyUntil <= loop.now ? nil : entry
         }
         if !entries.isEmpty { timer?.schedule(after: Self.period) }
         guard !dismissed.isEmpty else { return }
         for client in connections.all where dismissed.contains(ObjectIdentifier(client.channel)) { client.finishSoon(quiet: Self.busyTime) }
-        for client in connections.http2.values where dismissed.contains(client.channelID) { client.goAway() }
     }
 }
