@@ -97,7 +97,7 @@ extension HTTPConnection {
         if exchange.holdsBody { rewrite.fields += Self.expectField }
         if exchange.runs > 0, exchange.mayBeDeclined { rewrite.fields += RunCount.field(exchange.runs) }
         if dedicated != nil, settings.announcesDedication { rewrite.fields += ConnectionLogin.dedicatedField }
-        rewrite.connection = exchange.wantsUpgrade ? .upgrade : .keepAlive
+        rewrite.connection = upstream.announce(for: exchange)
         rewrite.framing = exchange.framing
         rewrite.targetPrefix = settings.targetPrefix
         rewrite.host = settings.hostHeader.isEmpty && head.hostRange?.isEmpty ?? true ? settings.missingHost : settings.hostHeader

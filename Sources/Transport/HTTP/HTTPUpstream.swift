@@ -88,6 +88,18 @@ open class HTTPUpstream: ChannelDelegate {
     /// A pool keeps one such connection beyond its idle timeout.
     open var isReserve: Bool { false }
 
+    /// Whether a request with a body must be the connection's last one, and say so.
+    open var endsAfterBody: Bool { false }
+
+    /// What the exchange's request says about the connection. A connection that announces its close is not used again.
+    final func announce(for exchange: borrowing Exchange) -> ConnectionMode {
+        if exchange.wantsUpgrade { return .upgrade }
+        let hasBody = exchange.framing != .none && exchange.framing != .length(0)
+        guard hasBody, endsAfterBody, !isDedicated else { return .keepAlive }
+        retires = true
+        return .close
+    }
+
     /// Whether it waits for an exchange.
     public final var isIdle: Bool { connection == nil && !isDead }
 

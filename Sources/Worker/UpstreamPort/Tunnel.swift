@@ -20,6 +20,9 @@ private final class TunnelUpstream: HTTPUpstream {
         super.init(channel, pool: tunnel.pool)
     }
 
+    /// Without `Connection: close`, Go's HTTP server closes a request's body when the response starts, which can cut that response.
+    override var endsAfterBody: Bool { tunnel?.origin.isOurs == false }
+
     /// A request that waits for a stream may have this one.
     override func becameIdle() {
         defer { tunnel?.endpoint.serveWaiting() }
