@@ -99,8 +99,10 @@ public final class Loop {
     private var isInTurn = false
     private var tasks: [AfterTurn] = []
     private var tasksRunning: [AfterTurn] = []
-    /// The task of `afterReceiving`: the bytes that it still waits for, and what the pumps had carried when it was set.
-    private var alarm: (task: AfterTurn, bytes: Int, pumped: UInt64)?
+    /// The task of `afterReceiving`, the bytes that it waits for, and `receivedBytes` when it was set.
+    private var alarm: (task: AfterTurn, bytes: Int, start: UInt64)?
+    /// What streams have received outside the pumps.
+    private var eventBytes: UInt64 = 0
 
     private var scratch: ByteBuffer = ByteBuffer()
 
@@ -172,7 +174,8 @@ public final class Loop {
         precondition(count >= 0, "cio_loop_turn failed")
         now = Instant(nanoseconds: unsafe cio_loop_now(core) &+ skipped)
         for index in 0..<Int(count) { unsafe dispatch(events + index) }
-        if alarm != nil { checkAlarm(eventCount: Int(count)) }
+        countBytes(eventCount: Int(count))
+        if alarm != nil { checkAlarm() }
         timers.fire(until: now)
         runTasks()
         turnTimes.add(cio_clock_monotonic() &+ skipped &- now.nanoseconds)
@@ -194,18 +197,22 @@ public final class Loop {
     }
 
     /// Queues the task once all streams together have received this many more bytes. It replaces an earlier such task.
-    public func afterReceiving(_ bytes: Int, _ task: AfterTurn) { alarm = (task, bytes, pumpedBytes) }
+    public func afterReceiving(_ bytes: Int, _ task: AfterTurn) { alarm = (task, bytes, receivedBytes) }
 
-    private var pumpedBytes: UInt64 {
+    /// What all streams together have received since the start. It may wrap around.
+    public var receivedBytes: UInt64 {
         let counters = counters
-        return counters.pumpBytesCopied &+ counters.pumpBytesSpliced
+        return eventBytes &+ counters.pumpBytesCopied &+ counters.pumpBytesSpliced
     }
 
-    private func checkAlarm(eventCount: Int) {
-        var received = 0
-        for index in 0..<eventCount { received &+= Int(unsafe events[index].length) }
-        alarm?.bytes -= received
-        guard let (task, bytes, pumped) = alarm, Int(clamping: pumpedBytes &- pumped) >= bytes else { return }
+    private func countBytes(eventCount: Int) {
+        var received: UInt64 = 0
+        for index in 0..<eventCount { received &+= UInt64(unsafe events[index].length) }
+        eventBytes &+= received
+    }
+
+    private func checkAlarm() {
+        guard let (task, bytes, start) = alarm, Int(clamping: receivedBytes &- start) >= bytes else { return }
         alarm = nil
         afterTurn(task)
     }

@@ -73,19 +73,25 @@ import Testing
 
     @Test func newConnectionsGetIdleTurnsAndABoundedShareOfBusyOnes() {
         // What 64 equal turns admit. `sorts`: how many connections are sorted for each admitted one.
-        let rows: [(requests: Int, isSecure: Bool, sorts: Int, admitted: Int)] = [
-            (0, true, 16, 64),
-            (0, false, 0, 256),
-            (1, true, 0, 3),
-            (16, true, 0, 48),
-            (16, true, 16, 12),
-            (1 << 20, true, 0, 256),
+        let rows: [(requests: Int, bytes: Int, isSecure: Bool, sorts: Int, admitted: Int)] = [
+            (0, 0, true, 16, 64),
+            (0, 0, false, 0, 256),
+            (1, 0, true, 0, 3),
+            (16, 0, true, 0, 48),
+            (16, 0, true, 16, 12),
+            (1 << 20, 0, true, 0, 256),
+            // Requests or bytes count, whichever earns more.
+            (16, 16 * 8_192, true, 0, 48),
+            (1, 64 * 4_096, true, 0, 64),
+            (0, 4_096, true, 0, 64),
+            (0, 128 * 4_096, true, 0, 128),
+            (1, .max, true, 0, 256),
         ]
         for row in rows {
             var share = IntakeShare()
             var admitted = 0
             for _ in 0..<64 {
-                share.beginTurn(requests: row.requests)
+                share.beginTurn(requests: row.requests, bytes: row.bytes)
                 while share.hasCredit {
                     share.admitted(withHandshake: row.isSecure)
                     admitted += 1
@@ -99,7 +105,7 @@ import Testing
     @Test func aTurnBetweenRequestsIsNotIdle() {
         var share = IntakeShare()
         let granted = [0, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1].map { requests in
-            share.beginTurn(requests: requests)
+            share.beginTurn(requests: requests, bytes: 0)
             defer { if share.hasCredit { share.admitted(withHandshake: true) } }
             return share.hasCredit
         }
