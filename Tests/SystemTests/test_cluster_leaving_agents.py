@@ -16,7 +16,7 @@ from support.load import Load
 from support.logins import CLUSTER_KEY
 from support.middlebox import Middlebox
 from support.python_client import PythonLaptop
-from support.reload import changed
+from support.reload import changed, command
 from support.rules import RAW
 
 DEADLINE = 40 * SLOW
@@ -60,9 +60,10 @@ def wait_served(node):
     wait_until(lambda: request(node.proxy, host=WEB, timeout=DEADLINE).status == 200, DEADLINE, node.tail)
 
 
-def admission(node, name, user_agent="piko/0.9.0"):
+def admission(node, name, user_agent="piko/0.9.0", fields=()):
     """The status that a new tunnel gets."""
-    return request(node.upstream, target=f"/piko/v1/upstream/{name}", host="x", headers=[*UPGRADE, ("User-Agent", user_agent)]).status
+    headers = [*UPGRADE, ("User-Agent", user_agent), *fields]
+    return request(node.upstream, target=f"/piko/v1/upstream/{name}", host="x", headers=headers).status
 
 
 def drain(node):
@@ -89,13 +90,50 @@ def test_a_drained_node_admits_an_agent_until_it_finds_another(clusters, peers, 
         assert admission(holder, "web") == 503
 
 
+def test_a_drained_node_admits_only_a_listener_that_returns(new_node):
+    node = new_node(workers=4)
+
+    def attempts(name, count, listener="1", fields=()):
+        statuses = []
+        for _ in range(count):
+            # All workers answer this question, so by then they have heard of the drain and of the last refusal.
+            status(node, "workers")
+            statuses.append(admission(node, name, fields=[("x-piko-listener", listener), *fields]))
+        return statuses
+
+    drain(node)
+    assert attempts("single", 2) == [503, 101]
+    assert attempts("redundant", 4, fields=[("x-piko-avoid", "0")]) == [503, 503, 503, 101]
+    assert attempts("web", 1) + attempts("web", 1, listener="2") == [503, 503]
+    assert command(node, "drain", "--off")[0] == 0
+    wait_until(lambda: admission(node, "other", "Go-http-client/1.1") == 101, DEADLINE, "the drain's end")
+    drain(node)
+    assert attempts("web", 2) == [503, 101]
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_an_agents_data_connections_leave_no_route_behind(clusters, program, service, end):
+    """Otherwise a drained node would refuse the restarted agent, which would also warn of a second one."""
+    holder, other = clusters.start(2, arguments=FLAGS, workers=2)
+    words = ["http", "web", service().port, "--connect.transport", "direct"]
+    agent = program("agent", *words, *connect_flags(holder.upstream))
+    wait_until(lambda: request(other.proxy, host=WEB).status == 200 and metric(holder, "piko_direct_connections"), DEADLINE, agent.tail)
+    getattr(agent, end)()
+    wait_until(lambda: not metric(holder, "piko_direct_connections"), DEADLINE, "the closes")
+    # An empty pool that waits for new connections stays for five seconds.
+    wait_until(lambda: not endpoints(other, holder.id), 2.25 * SLOW, "the route's end")
+    restarted = program(*words, *connect_flags(other.upstream))
+    wait_served(other)
+    assert not restarted.logged("another agent already serves")
+
+
 def test_a_drained_node_that_stops_admits_nobody(new_node):
     node = new_node(workers=1, arguments=["--shutdown-delay", "10m"])
     drain(node)
-    assert admission(node, "before") == 101
+    assert [admission(node, "before") for _ in range(2)] == [503, 101]
     node.send_signal(signal.SIGTERM)
     node.wait_log("^draining$")
-    assert admission(node, "after") == 503
+    assert [admission(node, "after") for _ in range(2)] == [503, 503]
     node.kill()
 
 
@@ -103,7 +141,7 @@ def test_a_drained_node_that_refuses_visitors_admits_nobody(clusters):
     node = clusters.node(arguments=["--config.expand-env"], config='proxy: {auth: {hmac_secret_key: "${PIKO_TEST_UNSET}"}}')
     node.expected_errors.append("proxy.auth")
     drain(node)
-    assert admission(node, "web") == 503
+    assert [admission(node, "web") for _ in range(2)] == [503, 503]
 
 
 def stop(holder):

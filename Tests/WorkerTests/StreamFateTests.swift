@@ -61,6 +61,7 @@ import Testing
             "given-up/1/2": .givenUp(session: 2, listener: 1),
             "shed/1": .shed(listener: 1),
             "shed-refused/1": .shedRefused(listener: 1),
+            "drain-refused/1": .drainRefused(listener: 1),
             "lost/2/1": .lost(session: 2, hasMoved: true),
         ]
         for (words, kind) in texts {

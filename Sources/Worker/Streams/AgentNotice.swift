@@ -23,6 +23,8 @@ struct AgentNotice: Equatable {
         /// Rebalancing has sent the listener away, so this node refuses its next attempt.
         case shed(listener: UInt32)
         case shedRefused(listener: UInt32)
+        /// This node is drained, and has refused the listener.
+        case drainRefused(listener: UInt32)
     }
 
     let endpoint: String
@@ -47,6 +49,7 @@ struct AgentNotice: Equatable {
             case .lost(let session, let hasMoved): "lost/\(session)/\(hasMoved ? 1 : 0)"
             case .shed(let listener): "shed/\(listener)"
             case .shedRefused(let listener): "shed-refused/\(listener)"
+            case .drainRefused(let listener): "drain-refused/\(listener)"
             }
         return Hex.encode(endpoint.utf8) + "/" + words
     }
@@ -74,6 +77,7 @@ struct AgentNotice: Equatable {
         case ("lost", 2): kind = .lost(session: numbers[0], hasMoved: numbers[1] == 1)
         case ("shed", 1): kind = .shed(listener: listener)
         case ("shed-refused", 1): kind = .shedRefused(listener: listener)
+        case ("drain-refused", 1): kind = .drainRefused(listener: listener)
         default: return nil
         }
     }

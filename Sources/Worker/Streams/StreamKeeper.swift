@@ -73,6 +73,7 @@ final class StreamKeeper {
         case .lost(let session, let hasMoved): lostSessions.reported(session, of: endpoint, hasMoved: hasMoved)
         case .shed(let listener): tunnels.noteShed(listener, of: endpoint)
         case .shedRefused(let listener): tunnels.forgetShed(listener, of: endpoint)
+        case .drainRefused(let listener): tunnels.stranded.noteRefusal(of: listener, endpoint)
         }
     }
 

@@ -105,9 +105,12 @@ final class DataPool {
     private var retirement: CallbackTimer?
     private var wakeUp: CallbackTimer?
     private var isClosed = false
+    private var emptiedAt = Instant(nanoseconds: 0)
 
-    /// How long the pool stays registered without a connection.
+    /// How long the pool stays registered without a connection, while the endpoint has a session at this node.
     private static let emptyTime = Duration.seconds(5)
+    /// How often an empty pool looks for such a session. Without one, the registration would tell other nodes that the endpoint is served.
+    private static let sessionCheckInterval = Duration.milliseconds(100)
 
     init(_ table: DataTable, id: UInt64, endpoint: Endpoint) {
         self.table = table
@@ -242,7 +245,9 @@ final class DataPool {
         }
         if !endpoint.waiting.isEmpty { serveWaitingSoon() }
         table.connectionEnded()
-        if connections.isEmpty, !isClosed { retirement?.schedule(after: Self.emptyTime) }
+        guard connections.isEmpty, !isClosed else { return }
+        emptiedAt = table.loop.now
+        retirement?.schedule(after: Self.sessionCheckInterval)
     }
 
     /// Requests may have waited for a connection that is now gone. The caller is still ending its exchange, so they go on later.
@@ -252,7 +257,9 @@ final class DataPool {
     }
 
     private func retireIfEmpty() {
-        if connections.isEmpty { table.poolEmptied(endpoint) }
+        guard connections.isEmpty else { return }
+        let mayRefill = table.loop.now - emptiedAt < Self.emptyTime && !table.agents.agents(of: endpoint).isEmpty
+        if mayRefill { retirement?.schedule(after: Self.sessionCheckInterval) } else { table.poolEmptied(endpoint) }
     }
 
     /// The agent takes no new streams: what waits is closed, what serves ends with its exchange.

@@ -57,8 +57,10 @@ final class TunnelTable {
     /// Bridges to sessions in other workers, of streams that are used here.
     let bridgesOut = BridgeCount()
     private(set) lazy var departures = Departures(loop)
-    private(set) lazy var stranded = StrandedAgents(supervisor)
-    private var shedListeners = ShedListeners()
+    private(set) lazy var stranded = StrandedAgents(loop, supervisor: supervisor, routes: routes, siblings: siblings, telemetry: telemetry)
+    /// The listeners that rebalancing has just sent away. After a go-away, an agent returns to the same address, as a live upgrade
+    /// needs. One refusal makes it try another. Behind a load balancer, it may never return.
+    private var shedListeners = ListenerCounts(lifetime: .seconds(30))
     var observer: (any TunnelObserver)?
     var streams: StreamKeeper!
     /// Called when one opened, when one ended, and when anything did that a drain may wait for.
@@ -387,7 +389,7 @@ final class TunnelTable {
     }
 
     func noteShed(_ listener: UInt32, of endpoint: String) {
-        if !shedListeners.insert(listener, of: endpoint, now: loop.now) { telemetry.count(stream: .noticesDropped) }
+        if !shedListeners.add(listener, of: endpoint, now: loop.now) { telemetry.count(stream: .noticesDropped) }
     }
 
     func forgetShed(_ listener: UInt32, of endpoint: String) { shedListeners.remove(listener, of: endpoint, now: loop.now) }
@@ -399,7 +401,10 @@ final class TunnelTable {
         return true
     }
 
-    func sendAllAway(for reason: Departures.Reason) { for tunnel in Array(tunnels.values) { sendAway(tunnel, for: reason) } }
+    func sendAllAway(for reason: Departures.Reason) {
+        if reason == .drain { stranded.drainBegan() }
+        for tunnel in Array(tunnels.values) { sendAway(tunnel, for: reason) }
+    }
 
     /// `delay` applies to an agent that ignores the request.
     private func sendAway(_ tunnel: Tunnel, for reason: Departures.Reason, after delay: Duration = .zero) {

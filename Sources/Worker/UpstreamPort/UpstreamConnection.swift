@@ -86,7 +86,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     private func askWhetherStranded(_ endpoint: String) {
         // An upgrade of the supervisor may lose the question. The agent tries again after the 504.
         limitRouting(until: context.loop.now + .seconds(2))
-        port.tunnels.stranded.ask(about: endpoint, isOurs: origin.isOurs) { [weak self, started = summary.started] answer in
+        let attempt = DrainRefusals.Attempt(endpoint: endpoint, listener: offeredTraits.listener, isRedundant: avoidedNodes != nil)
+        port.tunnels.stranded.ask(about: endpoint, attempt: origin.isOurs ? attempt : nil) { [weak self, started = summary.started] answer in
             guard let self, isRouting, tunnel == nil, summary.started == started else { return }
             limitRouting(until: .never)
             self.isStranded = answer
