@@ -1,0 +1,163 @@
+"""Sends the same visitors to real servers through two builds and nginx. `script/check services` runs it in a network of its own.
+
+Arguments: the folder of the programs to judge, the folder of the previous ones, and the names of servers.
+"""
+
+import collections
+import contextlib
+import signal
+import sys
+import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from application import EVENT, EVENTS
+from gateways import Nginx, Piko
+from peer.http1 import BadMessage, Connection
+from servers import DEADLINE, SERVERS, Server
+
+HOST = "web.example.com"
+BODY = b"name=" + b"x" * 500
+PARALLEL = 4
+# Linux has 28,232 local ports. With fewer, a short flood shows what a long one would.
+LOCAL_PORTS = 4_000
+FLOOD = 5_000
+FAILURES = (OSError, EOFError, BadMessage)
+THIS, PREVIOUS = "this build", "previous"
+
+
+class Visitors:
+    """Counts requests and failures by the kind of traffic."""
+
+    def __init__(self, address):
+        self.address = address
+        self.requests = 0
+        self.failures = collections.Counter()
+        self.lock = threading.Lock()
+
+    def note(self, kind, is_good):
+        with self.lock:
+            self.requests += 1
+            if not is_good:
+                self.failures[kind] += 1
+
+    def send(self, kind, steps):
+        """One visitor sends each step, a method and a target, and expects its status. It keeps its connection if it may."""
+        client = None
+        for method, target, status in steps:
+            try:
+                client = client or Connection(self.address, DEADLINE)
+                answer = client.request(method, target, host=HOST, body=BODY if method == "POST" else b"")
+            except FAILURES:
+                answer = None
+            self.note(kind, answer is not None and answer.status == status)
+            if client and (answer is None or "close" in answer.options()):
+                client.close()
+                client = None
+        if client:
+            client.close()
+
+    def send_in_parallel(self, kind, steps):
+        with ThreadPoolExecutor(PARALLEL) as pool:
+            list(pool.map(lambda _: self.send(kind, steps), range(PARALLEL)))
+
+    def follow_events(self, has_begun):
+        try:
+            with Connection(self.address, DEADLINE) as client:
+                client.send(f"GET /events HTTP/1.1\r\nHost: {HOST}\r\n\r\n")
+                is_good = client.read_until(b"\r\n\r\n").startswith(b"HTTP/1.1 200")
+                has_begun.set()
+                for _ in range(EVENTS if is_good else 0):
+                    client.read_until(EVENT)
+        except FAILURES:
+            is_good = False
+        has_begun.set()
+        self.note("event streams", is_good)
+
+    def visit_across(self, change):
+        """POSTs come first, because two GETs would show an agent that its service keeps connections."""
+        has_begun, has_changed = threading.Event(), threading.Event()
+
+        def posts():
+            while not has_changed.is_set():
+                yield "POST", "/", 200
+            yield from [("POST", "/", 200)] * 60
+
+        with ThreadPoolExecutor() as pool:
+            stream = pool.submit(self.follow_events, has_begun)
+            has_begun.wait()
+            poster = pool.submit(self.send, "sequential POSTs", posts())
+            try:
+                change()
+            finally:
+                has_changed.set()
+            poster.result()
+            self.send_in_parallel("parallel POSTs", [("POST", "/", 200)] * 25)
+            self.send("refused POSTs", [("POST", "/refuse", 429), ("GET", "/", 200)] * 20)
+            self.send("forms", [("POST", "/form", 303), ("GET", "/", 200)] * 20)
+            self.send_in_parallel("GETs", [("GET", "/", 200)] * 25)
+            stream.result()
+
+    def flood(self):
+        self.send_in_parallel("a flood of refusals", [("POST", "/refuse", 429)] * (FLOOD // PARALLEL))
+        self.send("GETs", [("GET", "/", 200)] * 10)
+
+
+@contextlib.contextmanager
+def few_local_ports():
+    setting = Path("/proc/sys/net/ipv4/ip_local_port_range")
+    usual = setting.read_text()
+    setting.write_text(f"61000 {61_000 + LOCAL_PORTS - 1}")
+    try:
+        yield
+    finally:
+        setting.write_text(usual)
+
+
+def measure(name, label, make_gateway):
+    """Prints one row, and returns the failures."""
+    with tempfile.TemporaryDirectory(prefix="piko-services-") as path:
+        folder = Path(path)
+        # Apache and nginx work as other users.
+        folder.chmod(0o755)
+        with Server(name, folder) as server, make_gateway(server, folder) as gateway:
+            visitors = Visitors(gateway.address)
+            for change in lambda: None, gateway.reload, gateway.upgrade:
+                visitors.visit_across(change)
+            if name == "forwarder":
+                with few_local_ports():
+                    visitors.flood()
+            kinds = ", ".join(f"{kind}: {count}" for kind, count in visitors.failures.items())
+            print_row(name, label, visitors.requests, visitors.failures.total(), server.connections, server.held_ports, kinds)
+            return visitors.failures
+
+
+def print_row(*cells):
+    print("{:<17}{:<12}{:>9}{:>8}{:>13}{:>11}  {}".format(*cells).rstrip(), flush=True)
+
+
+def main(programs, previous, *names):
+    if unknown := set(names) - set(SERVERS):
+        print(f"no server is named {', '.join(unknown)}; choose from {', '.join(SERVERS)}", file=sys.stderr)
+        return 2
+    # A shell starts its background jobs with this signal ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    gateways = {
+        THIS: lambda *place: Piko(Path(programs), *place),
+        PREVIOUS: lambda *place: Piko(Path(previous), *place),
+        "nginx": Nginx,
+    }
+    print(f"{THIS}: {programs}\n{PREVIOUS}: {previous}\n")
+    print_row("SERVER", "GATEWAY", "REQUESTS", "FAILED", "CONNECTIONS", "TIME_WAIT", "FAILURES")
+    regressions = []
+    for name in names or SERVERS:
+        failures = {label: measure(name, label, gateway) for label, gateway in gateways.items()}
+        for kind in failures[THIS] - failures[PREVIOUS]:
+            regressions.append(f"{name}, {kind}: {failures[THIS][kind]} failed, and {failures[PREVIOUS][kind]} with the previous programs")
+    print("", *regressions or ["This build fails no more requests than the previous one."], sep="\n")
+    return 1 if regressions else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
