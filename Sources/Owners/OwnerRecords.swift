@@ -10,7 +10,7 @@ extension RecordKind {
     public static let user = RecordKind("user")
     static let userFact = RecordKind("user-fact")
     package static let fleet = RecordKind("fleet")
-    static let revocation = RecordKind("revocation")
+    package static let revocation = RecordKind("revocation")
     package static let listedRevocation = RecordKind("listed-revocation")
 }
 

@@ -97,6 +97,18 @@ public final class Listener {
     /// the address then. Handshakes that have begun are still answered.
     public static func dropHandshakes(_ descriptor: Int32) { _ = cio_socket_drop_handshakes(descriptor) }
 
+    /// Refuses new connections, and resets those in the queue. The socket must be in no loop. Processes that share it are affected too.
+    public static func stopListening(_ descriptor: Int32, keeping address: SocketAddress) {
+        _ = shutdown(descriptor, Int32(SHUT_RD))
+        // The kernel has released the port if it chose the number itself. Otherwise this fails, and changes nothing.
+        _ = unsafe address.withKernelAddress { pointer, length in unsafe Glibc.bind(descriptor, pointer, length) }
+    }
+
+    /// Undoes `stopListening`.
+    public static func listenAgain(_ descriptor: Int32, on address: SocketAddress) throws(SystemError) {
+        if listen(descriptor, SOMAXCONN) != 0 { throw SystemError.of(-errno, "listen on \(address)") }
+    }
+
     /// A connection that waits at a socket which no loop accepts from; nil when none does.
     public static func accept(from descriptor: Int32) -> OwnedDescriptor? {
         let accepted = cio_socket_accept(descriptor)

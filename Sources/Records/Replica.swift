@@ -29,6 +29,8 @@ public final class Replica {
         public fileprivate(set) var wasPulled = false
         /// Why the last pull failed, or left the two maps different.
         public fileprivate(set) var failure: String?
+        /// Whether the last pull failed because the two nodes have different keys.
+        public fileprivate(set) var hasOtherKeys = false
         public fileprivate(set) var digest: UInt64 = 0
         /// Both digests at the last complete pull.
         fileprivate var compared: (theirs: UInt64, ours: UInt64)?
@@ -259,6 +261,7 @@ public final class Replica {
         peer.lastAsked = host.now
         host.call(peer.name, request.bytes) { [self] result in
             guard var pull = peer.pull.take() else { return }
+            peer.hasOtherKeys = result == .failure(.otherKeys)
             switch pull.next(after: RecordMessage(answer: result), map: map) {
             case .ask(let next):
                 peer.pull = pull

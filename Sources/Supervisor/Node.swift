@@ -360,6 +360,7 @@ final class Node {
 
     private func ended() {
         parts.disk.mayWait = true
+        ports.listenAgain()
         usage.update()
         for feature in features.reversed() { feature.stop() }
         parts.state.stop()

@@ -13,6 +13,8 @@ final class Readiness {
         case sharedGuard
         /// It has started with an empty guard, or without its rules.
         case ownMistake
+        /// A peer has records that it can't get.
+        case lacksRecords
     }
 
     private let parts: NodeParts
@@ -28,6 +30,8 @@ final class Readiness {
     /// A new member waits a moment for its peers to store its record. After a crash, they would otherwise not know that it exists.
     var awaitsMembership = false { didSet { announce() } }
     var closure: Closure? { didSet { if closure != oldValue { reconsider() } } }
+    /// For the operator. Nil during an ordinary start, and for a drained node.
+    var whyNobodyIsServed: String? { didSet { if oldValue == nil, mayBeReady { warnIfNobodyIsServed() } } }
     private var refusesEverybody = false
     private var mayBeReady = false
     private var isInShutdownDelay = false
@@ -68,9 +72,15 @@ final class Readiness {
         mayBeReady = isReady
         isInShutdownDelay = !isReady
         announce()
-        if isReady { return }
+        if isReady { return warnIfNobodyIsServed() }
         isEnding = true
         cluster()?.setDraining(true)
+    }
+
+    /// The line "server ready" only says that the workers run.
+    private func warnIfNobodyIsServed() {
+        guard let whyNobodyIsServed else { return }
+        parts.log.warn(.server, "this node serves no visitor") { $0.field("err", whyNobodyIsServed) }
     }
 
     /// Tells the workers whether the node is ready.
@@ -105,7 +115,7 @@ final class Readiness {
     /// Call it when the other nodes have changed. A single node stays ready despite its own mistake, since traffic has no better place.
     func reconsider() {
         let hasOtherNodes = cluster()?.activeNodes.isEmpty == false
-        let refuses = closure == .sharedGuard || closure == .ownMistake && hasOtherNodes
+        let refuses = closure == .ownMistake ? hasOtherNodes : closure != nil
         if exchange(&refusesEverybody, with: refuses) == refuses { placeAgents() } else { serviceChanged() }
     }
 
@@ -118,6 +128,8 @@ final class Readiness {
     /// If all nodes refuse everybody, the agents stay, so that they serve as soon as the mistake is fixed.
     private var wantsAgents: Bool {
         if isOutOfUse || isEnding && !isInShutdownDelay { return false }
+        // The node can't tell which agents are revoked.
+        if closure == .lacksRecords { return false }
         return !refusesEverybody || cluster()?.known.values.contains { $0.status == .active } != true
     }
 

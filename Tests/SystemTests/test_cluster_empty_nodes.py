@@ -1,173 +1,360 @@
-"""A node that starts without its cluster's records is not ready, admits no visitor, and says what to do."""
+"""A node that lacks its cluster's records is not ready, admits no visitor, and says what to do. No peer closes any other node."""
+# ruff: noqa: F811
 
+import json
 import re
+import socket
+import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor, wait
-from pathlib import Path
 
 import pytest
 
-from peer.http1 import request, wait_until
-from programs import address_of
-from support.domain import DEADLINE, piko, succeeds
-from support.joined import free_gossip_port
-from support.users import Member
+from peer.http1 import request
+from programs import BIN, SLOW, address_of
+from support.by_hand import DENIED, NO_AGENT, RIGHT, WRONG, machines  # noqa: F401
+from support.domain import DEADLINE
+from support.releases import VERSION_0_10_0, built
 
-RIGHT = "r" * 40
-KEYS = {"missing": None, "wrong": "w" * 40, "right": RIGHT}
+KEYS = {"missing": None, "wrong": WRONG, "right": RIGHT}
 # A node with records waits 5 s for cluster.join.
 BEYOND_THE_USUAL_WAIT = 6
-
-
-class Machines:
-    """Nodes with a domain, which a tool starts from the same flags."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.gossip = {name: f"127.0.0.1:{free_gossip_port()}" for name in "abc"}
-        self.nodes = []
-
-    def start(self, name, key, *flags, join="abc"):
-        state = self.folder / name / "state"
-        state.mkdir(0o700, parents=True)
-        if key:
-            (state / "records.key").write_text(key)
-        config = self.folder / f"{name}.yaml"
-        self.list_peers(name, join)
-        shared = ["--cluster.gossip.secret-keys", "a key for the nodes of the test 0123456789", "--cluster.join-timeout", "5m"]
-        own = ["--config.path", config, "--cluster.node-id", name, "--cluster.gossip.bind-addr", self.gossip[name]]
-        self.nodes.append(Member(self.folder / name, "--server.workers", 1, *shared, *own, *flags))
-        return self.nodes[-1]
-
-    def list_peers(self, name, join):
-        (self.folder / f"{name}.yaml").write_text(f"cluster.join: {[self.gossip[peer] for peer in join]}")
-
-    def found(self):
-        """The node a, with a rule. Its cluster.join lists only itself."""
-        node = self.start("a", RIGHT, join="a")
-        wait_ready(node)
-        succeeds("rules", "add", "private", "--require-token", *node.control)
-        return node
+NEEDS_KEY = "serves nobody; copy the records key of a running node to "
+TEMPORARY = {"PIKO_STATE_IS_TEMPORARY": "1"}
 
 
 @pytest.fixture
-def machines(tmp_path_factory):
-    made = Machines(tmp_path_factory.mktemp("empty"))
-    yield made
-    for node in made.nodes:
-        node.server.kill()
-
-
-@pytest.fixture
-def visit():
-    """Sends a visitor without a token to the private endpoint. The request waits until the node admits it."""
+def queue():
+    """Sends a visitor to the private endpoint. The request waits until the node admits it."""
     pool = ThreadPoolExecutor()
-    yield lambda node: pool.submit(request, node.address, host=f"private.localhost:{node.port}", timeout=6 * DEADLINE)
+    yield lambda node: pool.submit(node.visit, "private", 6 * DEADLINE)
     pool.shutdown(wait=False)
 
 
-def is_ready(node):
-    return request(address_of(node.ready["admin_addr"]), target="/ready", host="localhost", timeout=DEADLINE).status == 200
-
-
-def wait_ready(node):
-    wait_until(lambda: is_ready(node), 2 * DEADLINE, node.server.tail, 0.1)
-
-
-def advice(node, pattern):
-    """Waits until the node says this, and checks that it serves nobody meanwhile."""
-    found = wait_until(lambda: re.search(f"serves nobody; {pattern}", str(node.status("problems"))), DEADLINE, node.server.tail, 0.1)
+def serves_nobody(node, advice):
+    """Waits until the node gives this advice, and returns all of it."""
+    text = node.wait_problem(advice)
     backup = node.state.parent / "piko.backup"
-    assert piko("server", "backup", backup, *node.control).returncode == 1 and not backup.exists()
-    assert not is_ready(node)
-    return found
+    assert node.run("server", "backup", backup).returncode == 1 and not backup.exists()
+    assert not node.is_ready
+    return text
 
 
-def wanted_key_file(node):
-    return Path(advice(node, r"copy the records key of a running node to (\S+),")[1])
+def needs_key(node):
+    text = serves_nobody(node, NEEDS_KEY)
+    assert f"{node.state}/records.key," in text
+    return text
+
+
+def has_met(node, other):
+    """Waits until the node's pull has failed, and it has had the other's announcement for some seconds."""
+    node.wait(lambda: "//holds" in node.ask_admin(f"/status/gossip/nodes/{other.name}").body.decode())
+    node.wait_problem("it has other keys")
+
+
+def wait_gone(node, other):
+    node.wait(lambda: {row["id"]: row["status"] for row in node.status("cluster/nodes")}.get(other.name) not in ("active", "draining"))
+
+
+def keeps_serving(node):
+    node.wait_ready()
+    assert node.visit("public") == NO_AGENT and not node.server.logged("this node serves no visitor")
 
 
 @pytest.mark.parametrize("key", KEYS)
-@pytest.mark.parametrize("peers", ["answer", "are dead", "are empty"])
-def test_an_empty_node_serves_only_with_its_clusters_records(machines, visit, peers, key):
-    if peers == "are empty":
-        other = machines.start("a", None if key == "missing" else RIGHT)
-    else:
-        other = machines.found()
-    if peers == "are dead":
-        other.stop()
-    node = machines.start("b", KEYS[key])
-    visitor = visit(node)
-
-    if peers == "are dead":
-        wait([visitor], BEYOND_THE_USUAL_WAIT if key == "right" else 0)
-        advice(node, "start a node in cluster.join")
-        assert not visitor.done()
-        other.start()
-    if key == "wrong" or (key == "missing" and peers != "are empty"):
-        file = wanted_key_file(node)
-        assert not visitor.done()
-        file.write_text(RIGHT)
-
-    wait_ready(node)
-    wait_ready(other)
-    # A new cluster has no rule, and the endpoint has no agent.
-    assert visitor.result().status == (502 if peers == "are empty" else 401)
-
-
-def test_rebuilt_nodes_wait_together_even_while_their_cluster_restarts(machines, visit):
+@pytest.mark.parametrize("peer", ["answers", "is dead"])
+def test_an_empty_node_serves_only_with_its_clusters_records(machines, queue, peer, key):
     first = machines.found()
-    rebuilt = [machines.start(name, None) for name in "bc"]
-    visitors = [visit(node) for node in rebuilt]
-    files = [wanted_key_file(node) for node in rebuilt]
-    assert "serves nobody" in piko("server", "upgrade", *rebuilt[0].control).stderr
-    first.stop()
-    assert not wait(visitors, 3).done and not any(map(is_ready, rebuilt))
-    first.start()
-    for file in files:
-        file.write_text(RIGHT)
-    assert [visitor.result().status for visitor in visitors] == [401, 401]
+    if peer == "is dead":
+        first.server.kill()
+    node = machines["b"].start(KEYS[key])
+    visitor = queue(node) if key == "right" else None
+
+    if peer == "is dead":
+        if visitor:
+            assert not wait([visitor], BEYOND_THE_USUAL_WAIT).done
+        serves_nobody(node, "serves nobody; start a node in cluster.join")
+        first.start(RIGHT, join="a")
+    if visitor:
+        assert visitor.result() == DENIED
+    else:
+        needs_key(node)
+        assert not node.is_listening
+        node.give_key(RIGHT)
+    node.wait_guarded()
 
 
-def test_an_unusable_key_counts_as_a_wrong_one(machines, visit):
+@pytest.mark.parametrize("has_domain", [True, False], ids=["domain", "no domain"])
+def test_a_rebuilt_node_closes_when_its_peer_appears_late(machines, has_domain):
+    machines.has_domain = has_domain
+    node, peer = machines.pair()
+    node.add_rule()
+    peer.server.kill()
+    node.lose_disk()
+    node.start(None, join="a").wait_ready()
+    assert node.visit("private") == NO_AGENT
+
+    peer.start(RIGHT, join="ab")
+    assert "the records of node b" in needs_key(node)
+    node.wait(lambda: node.visit("public") == DENIED)
+    assert node.visit("private") == DENIED
+    assert "serves nobody" in node.run("server", "upgrade").stderr
+    assert "serves nobody" in node.server.wait_log("this node serves no visitor", level="warn")["err"]
+    peer.wait_guarded()
+
+    # It stays closed without the peer, and leaves no mark that would outlast it.
+    assert peer.server.stop() == 0
+    wait_gone(node, peer)
+    assert not node.is_ready and node.visit("private") == DENIED
+    assert not (node.state / "records.guarded").exists()
+
+    # Its own record of a member does not open it after a restart.
+    peer.start(RIGHT, join="ab")
+    node.server.kill()
+    needs_key(node.start(None, join="ab"))
+    node.give_key(RIGHT)
+    node.wait_guarded()
+
+
+def test_a_closed_node_sends_agents_away_and_opens_with_the_shared_settings(machines, program, service, tmp_path):
+    machines.has_domain = False
+    peer = machines["b"].start(RIGHT, join="b").wait_ready()
+    (tmp_path / "shared.yaml").write_text("proxy.access.deny: [127.0.0.9]")
+    peer.succeeds("server", "apply", tmp_path / "shared.yaml")
+    node = machines["a"].start(WRONG, join="a").wait_ready()
+    url = f"http://{node.ready['upstream_addr']}"
+    program("agent", "http", "web", service().port, "--connect.url", url, "--grace-period", "1s").expected_errors.append("")
+    node.wait(lambda: node.visit("web") == 200)
+
+    peer.list_peers("ab")
+    peer.succeeds("server", "reload")
+    needs_key(node)
+    node.wait(lambda: node.visit("web") == DENIED)
+    upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"), ("Sec-WebSocket-Key", "A" * 22 + "==")]
+    node.wait(lambda: request(address_of(node.ready["upstream_addr"]), "GET", "/piko/v1/upstream/new", upgrade, host="a").status == 503)
+    checks = json.loads(node.run("server", "diagnose", "--output", "json").stdout)["checks"]
+    assert [check["result"] for check in checks if NEEDS_KEY in check.get("hint", "")] == ["fail"]
+
+    def admits(source):
+        with socket.create_connection(("127.0.0.1", node.port), DEADLINE, (source, 0)) as client:
+            try:
+                client.sendall(b"GET / HTTP/1.1\r\nHost: public.localhost\r\n\r\n")
+                return client.recv(12).endswith(b"502")
+            except ConnectionError:
+                return False
+
+    node.give_key(RIGHT)
+    deadline = time.monotonic() + 2 * DEADLINE
+    while not admits("127.0.0.1"):
+        assert not admits("127.0.0.9") and time.monotonic() < deadline
+        time.sleep(0.01)
+    assert not admits("127.0.0.9")
+    node.wait(lambda: node.visit("web") == 200)
+    assert "serves no visitor" not in node.run("server", "diagnose").stdout
+
+
+def test_a_visitor_fails_over_from_a_waiting_node(machines):
+    healthy = machines.found()
+    waiting = machines["b"].start(None)
+    needs_key(waiting)
+    began = time.monotonic()
+    with pytest.raises(ConnectionRefusedError):
+        waiting.visit("public")
+    assert time.monotonic() - began < SLOW
+    assert healthy.visit("public") == NO_AGENT
+
+
+def test_a_waiting_node_keeps_a_port_that_the_kernel_chose(machines):
+    machines.has_domain = False
     machines.found()
-    node = machines.start("b", "cut short")
-    visitor = visit(node)
-    wanted_key_file(node).write_text(RIGHT)
-    assert visitor.result().status == 401
+    node = machines["b"].start(WRONG)
+    needs_key(node)
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(address_of(node.ready["upstream_addr"]))
+    node.give_key(RIGHT)
+    node.wait_guarded()
+    socket.create_connection(address_of(node.ready["upstream_addr"])).close()
+
+
+def test_the_socket_of_a_service_manager_listens_for_the_next_process(machines):
+    machines.found()
+    node = machines["b"]
+    with socket.create_server(("127.0.0.1", node.port)) as port:
+        wrapper = ["/bin/bash", "-c", f'LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=proxy exec "$@" 3<&{port.fileno()}', "bash"]
+        options = {"wrapper": wrapper, "inherits": [port.fileno()]}
+        needs_key(node.start(None, **options))
+        assert not node.is_listening
+        assert node.server.stop() == 0 and node.is_listening
+
+        needs_key(node.start(None, **options))
+        node.server.kill()
+        node.start(RIGHT, **options).wait_guarded()
+
+
+def test_rebuilt_nodes_wait_together_even_while_their_cluster_restarts(machines):
+    first = machines.found()
+    rebuilt = [machines[name].launch(None) for name in "bc"]
+    for node in rebuilt:
+        needs_key(node.wait_started())
+    assert first.server.stop() == 0
+    for node in rebuilt:
+        wait_gone(node, first)
+        assert not node.is_ready and not node.is_listening
+    first.start(RIGHT, join="abc")
+    for node in rebuilt:
+        node.give_key(RIGHT)
+    for node in rebuilt:
+        node.wait_guarded()
+
+
+def test_a_closed_node_answers_no_pull(machines):
+    machines.found()
+    needs_key(machines["b"].start(None))
+    machines["c"].start(None).wait_problem("it lacks the cluster's records itself")
+
+
+def test_an_unusable_key_counts_as_a_wrong_one(machines):
+    machines.found()
+    node = machines["b"].start("cut short")
+    needs_key(node)
+    node.give_key(RIGHT)
+    node.wait_guarded()
 
 
 def test_a_waiting_node_can_begin_a_new_cluster(machines):
-    node = machines.start("a", RIGHT)
-    advice(node, ".*list only this node")
-    machines.list_peers("a", "a")
-    succeeds("server", "reload", *node.control)
-    wait_ready(node)
+    node = machines["a"].start(RIGHT)
+    serves_nobody(node, "list only this node")
+    node.list_peers("a")
+    node.succeeds("server", "reload")
+    node.wait_ready()
 
 
-def test_a_peer_with_other_keys_closes_no_serving_node(machines):
-    node = machines.start("a", None, join="a")
-    wait_ready(node)
-    machines.start("b", RIGHT)
-    wait_until(lambda: "other keys" in str(node.status("problems")), DEADLINE, node.server.tail, 0.1)
-    assert is_ready(node)
-    succeeds("server", "upgrade", *node.control)
-    wait_until(lambda: node.status("records")["state"] != "catching_up", DEADLINE, node.server.tail, 0.1)
-    assert is_ready(node) and node.get("private").status == 502
+@pytest.mark.parametrize("environment", [{}, TEMPORARY], ids=["lasting", "temporary"])
+def test_a_stray_node_closes_no_pair(machines, environment):
+    machines.environment = environment
+    pair = machines.pair()
+    machines.environment = {}
+    stray = machines["c"].start(WRONG, join="c").wait_ready()
+    stray.add_rule()
+    stray.list_peers("abc")
+    stray.succeeds("server", "reload")
+    for node in pair:
+        has_met(node, stray)
+        keeps_serving(node)
+
+    pair[0].succeeds("server", "upgrade")
+    has_met(pair[0], stray)
+    keeps_serving(pair[0])
+    if environment:
+        return
+    # After a power cut, one member meets only the stray.
+    for node in pair:
+        node.server.kill()
+    has_met(pair[0].start(RIGHT), stray)
+    keeps_serving(pair[0])
+    keeps_serving(stray)
+
+
+def test_a_first_install_with_one_wrong_key_serves_until_the_first_rule(machines):
+    a, b, c = machines["a"].launch(RIGHT), machines["b"].launch(RIGHT), machines["c"].launch(WRONG)
+    for node in machines:
+        assert node.wait_started().wait_ready().visit("private") == NO_AGENT
+    has_met(a, c)
+    a.wait(lambda: a.status("records")["state"] == b.status("records")["state"] == "caught_up")
+    assert "c has not confirmed it" in a.run("rules", "add", "private", "--allow-ip", "192.0.2.1").stderr
+    needs_key(c)
+    a.wait_guarded()
+    b.wait_guarded()
+    c.give_key(RIGHT)
+    c.wait_guarded()
+
+
+@pytest.mark.parametrize("environment", [{}, TEMPORARY], ids=["lasting", "temporary"])
+def test_the_start_of_the_chart_and_a_rolling_change_of_the_key(machines, environment):
+    """All pods start at once, list each other, and wait for an answer. They do the same after a scale to zero."""
+    machines.has_domain, machines.environment = not environment, environment
+
+    def launch(node, key):
+        return node.launch(key, "--cluster.ready-timeout", "1m", join="ab")
+
+    def stop(node):
+        assert node.server.stop() == 0
+        if environment:
+            node.lose_disk()
+
+    def start_all(pods):
+        for node in [launch(pod, RIGHT) for pod in pods]:
+            assert node.wait_started().wait_ready().visit("public") == NO_AGENT
+
+    pods = [machines["a"], machines["b"]]
+    start_all(pods)
+    if not environment:
+        pods[0].add_rule()
+    for node in pods:
+        stop(node)
+    start_all(pods)
+    for node in pods:
+        stop(node)
+        launch(node, WRONG).wait_started().wait_ready()
+        assert [pod.visit("private") for pod in pods] == [NO_AGENT if environment else DENIED] * 2
+        assert all(pod.is_ready and pod.visit("public") == NO_AGENT for pod in pods)
 
 
 def test_records_or_an_explicit_timeout_let_a_node_serve_alone(machines):
-    machines.found().stop()
-    machines.list_peers("a", "ac")
-    with_records = machines.nodes[0]
-    with_records.start()
-    impatient = machines.start("b", RIGHT, "--cluster.ready-timeout", "100ms", join="bc")
-    wait_ready(impatient)
-    wait_ready(with_records)
-    assert with_records.get("private").status == 401
+    with_records = machines.found()
+    with_records.server.kill()
+    with_records.start(RIGHT, join="ac")
+    impatient = machines["b"].start(RIGHT, "--cluster.ready-timeout", "100ms", join="bc").wait_ready()
+    with_records.wait_guarded()
+
+    piped = subprocess.run([BIN / "piko", "server", "backup", "-", *impatient.control], capture_output=True, timeout=DEADLINE)
+    assert (piped.returncode, piped.stdout) == (1, b"") and b"has no records" in piped.stderr
+    with_records.succeeds("server", "backup", machines.folder / "piko.backup")
 
 
-def test_an_empty_node_without_a_domain_serves_alone(clusters, tmp_path):
-    flags = ["--server.state-dir", tmp_path, "--cluster.gossip.secret-keys", RIGHT, "--cluster.join-timeout", "5m"]
-    node = clusters.node(join=[f"127.0.0.1:{free_gossip_port()}"], arguments=flags, wait=False)
-    node.wait_ready()
-    wait_until(lambda: request(node.admin, target="/ready", host="localhost").status == 200, DEADLINE, node.tail, 0.1)
+def test_the_only_survivor_of_a_cluster_without_records_is_ready(machines):
+    first, survivor = machines.pair()
+    first.server.kill()
+    survivor.server.kill()
+    keeps_serving(survivor.start(RIGHT, join="ab"))
+
+
+def test_an_empty_node_without_a_domain_serves_alone(machines):
+    machines.has_domain = False
+    keeps_serving(machines["a"].start(None))
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("older", ["a", "b"], ids=["older cluster", "older empty node"])
+def test_an_empty_node_in_a_mixed_cluster(machines, older):
+    programs = {"a": BIN, "b": BIN, older: built(VERSION_0_10_0)}
+    first = machines.found(programs=programs["a"])
+    node = machines["b"].start(None, programs=programs["b"])
+    needs_key(node)
+    first.wait_guarded()
+    node.give_key(RIGHT)
+    node.wait_guarded()
+    # The versions change places. The note about the level outlasts the rollback.
+    for name, next_programs in zip("ab", reversed(programs.values())):
+        machines[name].succeeds("server", "upgrade", "--binary", next_programs / "piko")
+        machines[name].wait_guarded()
+    node.lose_disk()
+    needs_key(node.start(None, programs=programs["a"]))
+    node.give_key(RIGHT)
+    node.wait_guarded()
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1800)
+def test_the_note_of_a_node_that_was_rolled_back_closes_nobody(machines):
+    stray, _ = machines.pair()
+    stray.add_rule()
+    stray.wait(lambda: re.search("//holds 2", stray.ask_admin("/status/gossip/nodes/local").body.decode()))
+    machines["b"].server.stop()
+    stray.succeeds("server", "upgrade", "--binary", built(VERSION_0_10_0) / "piko")
+    node = machines["c"].start(WRONG, join="c").wait_ready()
+    node.list_peers("ac")
+    node.succeeds("server", "reload")
+    has_met(node, stray)
+    keeps_serving(node)

@@ -8,7 +8,6 @@ import socket
 import ssl
 import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -225,17 +224,18 @@ def test_a_returning_node_serves_only_with_the_rules_that_it_missed(joined, shar
     port = free_port()
     ports = [{"bind_addr": f"this-node:{port}", "route": "redirect"}]
     applies(first, {"endpoints": [{"match": "ada", **CLOSED}], "proxy": {"ports": ports}})
-    with ThreadPoolExecutor() as pool:
-        with socket.create_server((second.host, port)):
-            second.server = Program([BIN / "piko", "server", "--server.state-dir", second.state], name="returning node")
-            second.server.expected_errors.append("not reloaded")
-            second.server.wait_log("server ready")
-            visit = pool.submit(second.get, "ada")
-            wait_until(lambda: "serves nobody" in problems(second), DEADLINE, second.server.tail, 0.1)
-            assert second.ask_admin("/ready").status == 503 and not visit.done()
-        assert second.run("reload").returncode == 0
-        assert visit.result().status == 403
-    assert second.ask_admin("/ready").status == 200
+    with socket.create_server((second.host, port)):
+        second.server = Program([BIN / "piko", "server", "--server.state-dir", second.state], name="returning node")
+        second.server.expected_errors.append("not reloaded")
+        second.server.wait_log("server ready")
+        wait_until(lambda: "serves nobody" in problems(second), DEADLINE, second.server.tail, 0.1)
+        assert "shared settings" in second.server.wait_log("this node serves no visitor")["err"]
+        assert second.ask_admin("/ready").status == 503
+        with pytest.raises(ConnectionRefusedError):
+            second.get("ada")
+    assert second.run("reload").returncode == 0
+    wait_until(lambda: second.ask_admin("/ready").status == 200, DEADLINE, second.server.tail, 0.1)
+    assert second.get("ada").status == 403
 
 
 def test_join_says_when_the_node_listens_on_all_addresses(joined):  # noqa: F811

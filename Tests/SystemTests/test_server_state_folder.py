@@ -2,7 +2,8 @@
 # ruff: noqa: F811
 
 import json
-from concurrent.futures import ThreadPoolExecutor
+
+import pytest
 
 from peer.http1 import wait_until
 from programs import BIN, ENVIRONMENT, Program
@@ -31,14 +32,15 @@ def test_a_joined_node_without_records_serves_nobody(joined):
     (second.state / "records").unlink()
     second.server = Program([BIN / "piko", "server", "--server.state-dir", second.state, "--cluster.ready-timeout", "100ms"])
     second.server.wait_log("server ready")
-    with ThreadPoolExecutor() as pool:
-        visit = pool.submit(second.get, "ada")
-        wait_until(lambda: "serves nobody" in str(second.status("problems")), DEADLINE, second.server.tail, 0.1)
-        second.server.expected_errors.append("not upgraded")
-        assert "serves nobody" in second.run("upgrade").stderr
-        assert second.ask_admin("/ready").status == 503 and not visit.done()
-        first.start(*cluster.first_words)
-        assert visit.result().status == 502
+    wait_until(lambda: "serves nobody" in str(second.status("problems")), DEADLINE, second.server.tail, 0.1)
+    second.server.expected_errors.append("not upgraded")
+    assert "serves nobody" in second.run("upgrade").stderr
+    assert second.ask_admin("/ready").status == 503
+    with pytest.raises(ConnectionRefusedError):
+        second.get("ada")
+    first.start(*cluster.first_words)
+    wait_until(lambda: second.ask_admin("/ready").status == 200, DEADLINE, second.server.tail, 0.1)
+    assert second.get("ada").status == 502
 
 
 def test_a_ready_node_grants_claims_while_its_peers_are_gone(joined, program, service):

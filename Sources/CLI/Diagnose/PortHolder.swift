@@ -54,12 +54,14 @@ struct RunningServer {
     let path: String
     /// The ports that it listens on.
     let ports: Set<UInt16>
+    let whyNobodyIsServed: String?
 
     /// Nil: none answers.
     init?(_ config: ServerConfig) {
         guard let (path, answer) = ControlCommand.info(config) else { return nil }
         self.path = path
         ports = Self.ports(answer)
+        whyNobodyIsServed = answer["serves_nobody"]?.string
     }
 
     static func ports(_ info: JSONValue) -> Set<UInt16> {

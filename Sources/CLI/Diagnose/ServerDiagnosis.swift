@@ -56,7 +56,11 @@ struct ServerDiagnosis {
         lookAtBackend()
         for check in MachineRules.checks(Self.facts(config), config) { report.add(check) }
         report.add(Diagnosis.longPaths(chosen: config.upstream.congestionControl, KernelFile.text))
-        lookAtPorts()
+        let running = RunningServer(config)
+        lookAtPorts(of: running)
+        if let reason = running?.whyNobodyIsServed {
+            report.add("running server", .fail, "it serves no visitor", hint: reason)
+        }
         lookAtCertificates()
         for check in DomainReadiness.records(of: config.server.domain) + DomainReadiness.deadAddresses(of: config) { report.add(check) }
         CertificatesCommand.diagnose(config, asksAnyServer: asksAnyServer, into: &report)
@@ -126,9 +130,8 @@ struct ServerDiagnosis {
 
     // MARK: Ports
 
-    private mutating func lookAtPorts() {
-        // The kernel does not show everybody whose a port is; a server of ours says it.
-        let running = RunningServer(config)
+    /// The kernel does not show everybody whose a port is; a server of ours says it.
+    private mutating func lookAtPorts(of running: RunningServer?) {
         for (key, address) in [
             ("proxy.bind_addr", config.proxy.bindAddress), ("upstream.bind_addr", config.upstream.bindAddress),
             ("admin.bind_addr", config.admin.bindAddress), ("cluster.gossip.bind_addr", config.cluster.gossip.bindAddress),

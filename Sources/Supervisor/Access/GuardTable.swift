@@ -10,11 +10,6 @@ import PikoRecords
 import PikoServerSettings
 import PikoTelemetry
 
-extension RecordKind {
-    /// A rule of `piko rules`, by its pattern.
-    static let rule = RecordKind("rule")
-}
-
 /// Collects the rules of `piko rules`, the losers of concurrent writes, and the applied guards that this node does not use.
 final class GuardTable: NodeFeature {
     private(set) var lists: [GuardList] = []
@@ -23,6 +18,8 @@ final class GuardTable: NodeFeature {
     private(set) var ownWorkers: Set<UInt32> = []
     /// The last shared settings that this version could read.
     private var settings: SettingsRecords?
+    /// Set from the moment when the node closes until the settings that it has obtained are in force.
+    private var lacksRecords = false
     private var contests: [String: UInt64] = [:]
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -33,10 +30,6 @@ final class GuardTable: NodeFeature {
     private let absent: AbsentTenants
     private let readiness: Readiness
 
-    /// Other settings that decide who gets in. A node that can't apply a change of them closes all endpoints.
-    static let accessKeys = [
-        "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
-    ]
     private static let followedKinds = GiftLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField, .formerTenant])
     private static let closure = GuardList([.closed], from: .shared)
     private static let lossClosure = GuardList([.closed], from: .lost)
@@ -67,7 +60,10 @@ final class GuardTable: NodeFeature {
 
     func configurationChanged() { update() }
 
-    func recordsStateChanged() { if parts.records.standing.areRulesLost || lists.contains(Self.lossClosure) { update() } }
+    func recordsStateChanged() {
+        let standing = parts.records.standing
+        if standing.areRulesLost || standing.isClosed || lists.contains(Self.lossClosure) { update() } else { explainRefusals() }
+    }
 
     func workerJoined(_ process: WorkerProcess) {
         ownWorkers.insert(process.worker)
@@ -108,7 +104,8 @@ final class GuardTable: NodeFeature {
         next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
         next += contested.flatMap(\.rivalRules)
         next += Set(formers.closed.keys).union(absent.closed.keys.map(OwnerName.tenant)).sorted().map(Self.closing)
-        if parts.records.standing.areRulesLost { next.insert(Self.lossClosure, at: 0) }
+        lacksRecords = parts.records.standing.isClosed || lacksRecords && shared.failure == nil && !shared.areInForce
+        if parts.records.standing.areRulesLost || lacksRecords { next.insert(Self.lossClosure, at: 0) }
         next.removeAll { !$0.entries.contains(where: \.isGuard) }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
@@ -116,12 +113,28 @@ final class GuardTable: NodeFeature {
         fields += contestedPatterns.map { "the rule for \($0)" }
         contests = Dictionary(fields.map { ($0, contests[$0] ?? StateFolder.now) }) { first, _ in first }
 
-        let lacksSharedGuard = shared.failure != nil && next.contains(Self.closure)
-        readiness.closure = lacksSharedGuard ? .sharedGuard : isClosedByMistake ? .ownMistake : nil
+        readiness.closure = closure(under: next)
+        explainRefusals()
         guard next != lists else { return }
         let before = exchange(&lists, with: next)
         send(to: processes.workers.filter { ownWorkers.contains($0.worker) }, after: before)
         send(to: processes.workers.filter { !ownWorkers.contains($0.worker) })
+    }
+
+    private func closure(under lists: [GuardList]) -> Readiness.Closure? {
+        if lacksRecords { return .lacksRecords }
+        if shared.failure != nil, lists.contains(Self.closure) { return .sharedGuard }
+        return isClosedByMistake ? .ownMistake : nil
+    }
+
+    private func explainRefusals() { readiness.whyNobodyIsServed = parts.records.standing.whyNobodyIsServed ?? settingsRefusal }
+
+    /// Why the node's settings keep it from serving anybody.
+    private var settingsRefusal: String? {
+        if let failure = shared.failure, parts.ports.holdsTraffic || readiness.closure == .sharedGuard {
+            return "cannot use the shared settings: \(failure); fix that and reload"
+        }
+        return isClosedByMistake ? "a mistake in proxy.auth denies all access; see piko server status problems" : nil
     }
 
     /// Whether the rules are lost, or the start has closed the proxy port and visitors have no other way in.
@@ -148,7 +161,7 @@ final class GuardTable: NodeFeature {
         let wanted = settings.bundle.values
         if shared.failure != nil {
             let used = (try? SettingValues(appliedIn: parts.state.path())) ?? SettingValues()
-            if Self.accessKeys.contains(where: { used.under($0).yaml != wanted.under($0).yaml }) {
+            if GuardSettings.closingAllEndpoints.contains(where: { used.under($0).yaml != wanted.under($0).yaml }) {
                 return [Self.closure]
             }
         }

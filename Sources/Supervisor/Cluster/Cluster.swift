@@ -232,7 +232,7 @@ final class Cluster {
         handle(.timer)
         book.start()
         var readyTimeout = config.cluster.readyTimeout.usual
-        if !config.server.domain.isEmpty, !records.isInUse {
+        if !config.server.domain.isEmpty, !records.isInUse, !records.hasTwoMembers {
             readyTimeout = config.cluster.readyTimeout.forEmptyNode(joinTimeout: config.cluster.joinTimeout)
         }
         join.start(timeout: config.cluster.joinTimeout, readyTimeout: readyTimeout, isNeeded: config.cluster.abortsIfJoinFails)

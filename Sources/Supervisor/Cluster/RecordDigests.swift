@@ -1,30 +1,54 @@
-// What gossip says about records: each node's digest. It is an entry, so idle gossip does not grow.
+// What gossip says about records: each node's digest and level. They are entries, so idle gossip does not grow.
 
 import PikoGossip
 
-/// Reads and publishes the note `//records DIGEST`. A node without records publishes none.
+/// Reads and publishes the notes `//records DIGEST` and `//holds LEVEL`.
 final class RecordDigests {
-    private static let prefix = "//records "
-
     var changed: () -> Void = {}
-    private var digests: [String: UInt64] = [:]
-    /// Nil until the notes of an earlier program have been looked up.
-    private var published: [String]?
+    private let digests = NumberNote(prefix: "//records ")
+    private let levels = NumberNote(prefix: "//holds ")
 
-    func digest(of node: String) -> UInt64? { digests[node] }
+    func digest(of node: String) -> UInt64? { digests.numbers[node] }
 
-    func forget(_ node: String) { digests[node] = nil }
+    /// A note outlasts a rollback, so check the node's version first.
+    func level(of node: String) -> RecordLevel? { levels.numbers[node].map(RecordLevel.init(announced:)) }
+
+    func forget(_ node: String) {
+        digests.numbers[node] = nil
+        levels.numbers[node] = nil
+    }
 
     /// Takes any note of another node.
     func take(_ note: String, of node: String, isPresent: Bool) {
-        guard note.hasPrefix(Self.prefix), let digest = UInt64(note.dropFirst(Self.prefix.count), radix: 16) else { return }
-        if isPresent { digests[node] = digest } else if digests[node] == digest { digests[node] = nil }
-        changed()
+        if digests.take(note, of: node, isPresent: isPresent) || levels.take(note, of: node, isPresent: isPresent) { changed() }
     }
 
-    func publish(_ digest: UInt64, in cluster: Cluster) {
-        let old = published ?? cluster.machine.endpoints(of: cluster.id).map(\.endpoint).filter { $0.hasPrefix(Self.prefix) }
-        let new = digest == 0 ? [] : [Self.prefix + String(digest, radix: 16)]
+    /// A node without records publishes no digest.
+    func publish(_ digest: UInt64, level: RecordLevel?, in cluster: Cluster) {
+        levels.publish(level?.rawValue, in: cluster)
+        digests.publish(digest == 0 ? nil : digest, in: cluster)
+    }
+}
+
+/// A note with one hexadecimal number for each node.
+private final class NumberNote {
+    var numbers: [String: UInt64] = [:]
+    private let prefix: String
+    /// Nil until the notes of an earlier program have been looked up.
+    private var published: [String]?
+
+    init(prefix: String) { self.prefix = prefix }
+
+    /// Returns false for any other note.
+    func take(_ note: String, of node: String, isPresent: Bool) -> Bool {
+        guard note.hasPrefix(prefix), let number = UInt64(note.dropFirst(prefix.count), radix: 16) else { return false }
+        if isPresent { numbers[node] = number } else if numbers[node] == number { numbers[node] = nil }
+        return true
+    }
+
+    func publish(_ number: UInt64?, in cluster: Cluster) {
+        let old = published ?? cluster.machine.endpoints(of: cluster.id).map(\.endpoint).filter { $0.hasPrefix(prefix) }
+        let new = number.map { [prefix + String($0, radix: 16)] } ?? []
         published = new
         guard new != old else { return }
         for note in new { cluster.handle(.setEndpoint(note, count: 1)) }

@@ -170,7 +170,7 @@ final class StatusService: OperationSource {
             JSONMember("listeners", listeners),
             JSONMember("ports", PortReport.json(lifecycle.setup.config, parts.ports, registry.routes)),
             JSONMember("workers", workers),
-        ]
+        ] + (readiness.whyNobodyIsServed.map { [JSONMember("serves_nobody", .string($0))] } ?? [])
     }
 
     private var listeners: JSONValue {

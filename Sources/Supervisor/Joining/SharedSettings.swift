@@ -172,12 +172,15 @@ final class SharedSettings: NodeFeature {
 
     private func isInForce(_ bundle: SettingsBundle) -> Bool { editor.files.changes(for: bundle, tokenKeys: tokenKeys) == nil }
 
+    /// It reads files, so ask only while the node serves nobody.
+    var areInForce: Bool { parts.records.value(Self.key) == nil || !editor.isBusy && (try? current()).map(isInForce) == true }
+
     /// A starting node serves only once it has caught up, and has applied the settings that it missed.
     private func releaseIfCurrent() {
         guard parts.ports.holdsTraffic, parts.records.progress != .catchingUp else { return }
         // After a loss, the node's files count, and `GuardTable` refuses the visitors.
         if parts.records.standing.areRulesLost { return releaseTraffic() }
-        if parts.records.value(Self.key) == nil || !editor.isBusy && (try? current()).map(isInForce) == true { releaseTraffic() }
+        if areInForce { releaseTraffic() }
     }
 
     private func follow() {
@@ -253,7 +256,7 @@ final class SharedSettings: NodeFeature {
         self.failure = failure
         differences = found ?? differences
         failureChanged()
-        if failure == nil { releaseIfCurrent() }
+        if failure == nil { releaseIfCurrent() } else { parts.ports.refuseHeldTraffic() }
         if let complaint, complaint != before {
             since = StateFolder.now
             parts.log.warn(.cluster, "this node's settings differ from the cluster's") { $0.field("err", complaint) }

@@ -33,6 +33,8 @@ final class ListenerTable {
     private var retryTimer: CallbackTimer?
     /// While true, clients and agents wait in the kernel's queue, because the node may lack some of the cluster's rules.
     private(set) var holdsTraffic = false
+    /// While true, the held ports don't listen.
+    private var refusesTraffic = false
     /// Called when `udpSockets` may have changed.
     var udpChanged: () -> Void = {}
 
@@ -228,14 +230,26 @@ final class ListenerTable {
     /// Call it before `accept`.
     func holdTraffic() { holdsTraffic = true }
 
+    /// For a wait without a limit. Clients would hang in the kernel's queue, but after a refusal they try their next address.
+    func refuseHeldTraffic() {
+        guard holdsTraffic else { return }
+        refusesTraffic = true
+        for socket in sockets where socket.kind != .udp && socket.kind.carriesTraffic { socket.stopListening() }
+    }
+
+    /// Call it before the process ends, because a service manager keeps its sockets for the next one.
+    func listenAgain() { for socket in sockets { try? socket.listenAgain() } }
+
     func releaseTraffic() throws(SystemError) {
         holdsTraffic = false
+        refusesTraffic = false
         udpChanged()
         try acceptFromNew()
     }
 
     /// A socket that the loop can't take stays open, and is tried again every second. Its clients wait in the kernel's queue.
     private func acceptFromNew() throws(SystemError) {
+        if refusesTraffic { refuseHeldTraffic() }
         guard let acceptor else { return }
         var failure: SystemError?
         for socket in sockets where socket.kind != .udp && !(holdsTraffic && socket.kind.carriesTraffic) {
@@ -299,6 +313,7 @@ final class ListeningSocket {
     private var bound: OwnedDescriptor?
     private var listener: Listener?
     private var port: AcceptingPort?
+    private var isListening = true
 
     fileprivate init(_ kind: ListenerKind, _ descriptor: consuming OwnedDescriptor) {
         self.kind = kind
@@ -315,11 +330,25 @@ final class ListeningSocket {
         _ loop: Loop, warning: AcceptWarning, dispatcher: ConnectionDispatcher, counters: Counters, log: Logger
     ) throws(SystemError) {
         guard let number = bound?.raw else { return }
+        try listenAgain()
         let port = AcceptingPort(loop, kind, warning: warning, dispatcher: dispatcher, counters: counters, log: log)
         // The loop closes a descriptor that it can't take, so it gets a copy.
         listener = try Listener(loop, adopting: try FileContents.duplicate(number), delegate: port)
         bound = nil
         self.port = port
+    }
+
+    /// Only before `accept`. A Unix socket has no address, and could never listen again.
+    fileprivate func stopListening() {
+        guard isListening, let address, let number = bound?.raw else { return }
+        Listener.stopListening(number, keeping: address)
+        isListening = false
+    }
+
+    fileprivate func listenAgain() throws(SystemError) {
+        guard !isListening, let address else { return }
+        try Listener.listenAgain(descriptor, on: address)
+        isListening = true
     }
 
     fileprivate func setPaused(_ isPaused: Bool) {
@@ -338,6 +367,7 @@ final class ListeningSocket {
     }
 
     fileprivate func detach(_ done: @escaping (consuming OwnedDescriptor) -> Void) {
+        try? listenAgain()
         if let descriptor = bound.take() { return done(descriptor) }
         guard let port, let listener else { return }
         port.isClosed = true

@@ -18,10 +18,6 @@ extension RecordKey {
 }
 
 extension Record {
-    private static let sharedGuards = GuardTable.accessKeys + ["admin.auth", "proxy.refuse_http_to_tcp"]
-    /// These also occur in each of `proxy.ports`, and in a tenant's settings.
-    private static let guardEndings = ["access.allow", "access.deny", "tls.client_cas", ".tenants"]
-
     /// Whether the record keeps somebody out now. A document's base has all its fields, so most overrides need no look.
     var holdsGuard: Bool {
         guard key.mayGuard, let value else { return false }
@@ -40,24 +36,21 @@ extension Record {
     var mayHaveGuarded: Bool {
         if key.isGuard { return true }
         switch key.kind {
-        case .settingsField, .tenantField: return ["endpoints", "proxy.ports", "public"].contains(key.field) || Self.isGuard(key.field)
+        case .settingsField, .tenantField:
+            return ["endpoints", "proxy.ports", "public"].contains(key.field) || GuardSettings.contains(key.field)
         default: return key.kind == .tenant && isEnded || holdsGuard
         }
-    }
-
-    private static func isGuard(_ setting: String) -> Bool {
-        SettingValues.isKey(setting, in: sharedGuards) || guardEndings.contains(where: setting.hasSuffix)
     }
 
     /// Settings that this version can't read may have any guard.
     private static func hasGuard(shared json: JSONValue) -> Bool {
         guard let values = try? SettingsBundle(json: json).values else { return true }
-        return values.texts.keys.contains(where: isGuard) || values.rules.contains(where: \.isGuard)
+        return values.texts.keys.contains(where: GuardSettings.contains) || values.rules.contains(where: \.isGuard)
     }
 
     private static func hasGuard(tenant json: JSONValue) -> Bool {
         let settings = TenantDocument(json["settings"] ?? .null)
-        if settings.fields.keys.contains(where: isGuard) { return true }
+        if settings.fields.keys.contains(where: GuardSettings.contains) { return true }
         if settings.json.items("endpoints").isEmpty { return false }
         guard let tenant = try? settings.config(name: json.text("name")) else { return true }
         return tenant.endpoints.contains(where: \.isGuard)

@@ -19,10 +19,13 @@ final class RecordStore: ReplicaHost {
     struct Standing: Equatable {
         var progress = Progress.catchingUp
         var hasMetPeer = false
-        /// Set if the node belongs to a cluster, but has never had its records. It would admit revoked tokens, so it serves nobody.
-        var firstCopyWait: FirstCopyWait.Reason?
+        var verdict = ServingRule.Verdict.open
+        /// The node may belong to a cluster, but has never had its records. It would admit revoked tokens, so it serves nobody.
+        var lacksFirstCopy = false
         /// The node has lost access rules with its file, so it refuses all visitors.
         var areRulesLost = false
+        /// For the operator. Nil during an ordinary start.
+        var whyNobodyIsServed: String?
         var peers: [String] = []
         var olderNodes: [String] = []
         var unreachable: [String] = []
@@ -30,7 +33,7 @@ final class RecordStore: ReplicaHost {
         var unshared: [String] = []
         var roster = Roster()
 
-        var lacksFirstCopy: Bool { firstCopyWait != nil }
+        var isClosed: Bool { verdict.closure != nil }
         /// The nodes that were last known to run version 0.4.0 or older, whether or not they are live.
         var formerVersions: [String] { roster.nodes(without: .members) }
         var members: [String] { peers + olderNodes + unreachable + unshared }
@@ -57,6 +60,7 @@ final class RecordStore: ReplicaHost {
     private let calls: NodeCalls
     private var unannounced: [RecordKey] = []
     private var isAnnouncing = false
+    private var hasHadGuard = false
 
     private static let service = "records"
     /// The Helm chart sets it if the state folder ends with its pod.
@@ -68,9 +72,14 @@ final class RecordStore: ReplicaHost {
         keyring = RecordsKeyring(in: folder, calls: calls)
         formerPeers = FormerPeers(in: folder)
         calls.serve(Self.service) { [unowned self] request, _, reply in
-            let withholding = log.areRulesLost ? "it has lost its own records" : nil
             replica.answer(request, withholding: withholding, beforeAppend: log.refresh, reply: reply)
         }
+    }
+
+    /// Why no peer may take this node's records for a whole copy.
+    private var withholding: String? {
+        if log.areRulesLost { return "it has lost its own records" }
+        return standing.isClosed ? "it lacks the cluster's records itself" : nil
     }
 
     /// Reads the state folder. Call it before any feature reads records.
@@ -98,6 +107,10 @@ final class RecordStore: ReplicaHost {
     /// The records that have a value, apart from those that nodes write about themselves.
     var count: Int { map.count - map.count(of: .node) }
     var isInUse: Bool { count > 0 || map.all.contains { $0.key.kind != .node } }
+
+    var level: RecordLevel { hasHadGuard || log.areRulesLost ? .guards : isInUse ? .others : .members }
+    /// Whether the records show that this node has been in a cluster.
+    var hasTwoMembers: Bool { members.count >= 2 }
 
     var roster: Roster { standing.roster }
     func isRemoved(_ node: String) -> Bool { members[node] == nil && map[RecordKey(.node, node)] != nil }
@@ -192,6 +205,7 @@ final class RecordStore: ReplicaHost {
 
     func recordsChanged(_ keys: [RecordKey]) {
         for key in keys where key.kind == .node { members[key.name] = map[key].flatMap { MemberRecord($0) } }
+        if !hasHadGuard { hasHadGuard = keys.contains { map[$0]?.level == .guards } }
         unannounced += keys
         guard !isAnnouncing else { return }
         isAnnouncing = true

@@ -1,4 +1,4 @@
-// Connects the records to the cluster: follows its members, announces the digest, and decides when the node has caught up.
+// Connects the records to the cluster: follows its members, announces what the node has, and decides when it has caught up.
 
 import PikoBase
 import PikoControl
@@ -22,7 +22,6 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private let report: RecordsReport
     /// Nil while the feature does not run.
     private var started: Instant?
-    private var firstCopyWait = FirstCopyWait()
     private var nextAnnouncement = Instant(nanoseconds: 0)
     private lazy var follower = CallbackTimer(parts.loop) { [unowned self] in follow() }
     private lazy var announcer = CallbackTimer(parts.loop) { [unowned self] in announce() }
@@ -120,11 +119,15 @@ final class RecordsFeature: NodeFeature, OperationSource {
             }
         }
         store.replica.setPeers(digests)
-        standing.firstCopyWait = reasonToWait(standing)
+        let facts = facts(standing)
+        standing.verdict = ServingRule.verdict(facts, after: store.standing.verdict)
+        standing.lacksFirstCopy = standing.verdict == .undecided ? facts.isStarting : standing.verdict != .open
         standing.areRulesLost = store.log.areRulesLost
+        standing.whyNobodyIsServed = report.whyNobodyIsServed(standing)
         if standing.areRulesLost != store.standing.areRulesLost { report.lossChanged() }
         standing.progress = standing.lacksFirstCopy ? .catchingUp : progress(standing)
         store.standing = standing
+        if standing.verdict.hasNoTimeLimit { parts.ports.refuseHeldTraffic() }
         if standing.progress != .catchingUp { store.holdsReadiness = false }
         if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
         seekMembers()
@@ -133,32 +136,44 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     private var searchTime: Duration { min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout.usual) }
 
-    private func reasonToWait(_ standing: RecordStore.Standing) -> FirstCopyWait.Reason? {
-        let reason = factsOfEmptyStart(standing).flatMap { firstCopyWait.reason($0) }
-        guard awaitsPromisedCopy, reason != .otherKeys else { return reason }
-        let isPulling = store.replica.peers.contains { pull(from: $0) == .pending }
-        return isPulling || cluster()?.join.holdsReadiness != false ? .searching : .noTransfer
-    }
+    private var isEarly: Bool { started.map { parts.loop.now - $0 < searchTime } ?? false }
 
-    /// Nil unless the node is starting without records.
-    private func factsOfEmptyStart(_ standing: RecordStore.Standing) -> FirstCopyWait.Facts? {
-        guard store.holdsReadiness, hasClusterKey, let cluster = cluster(), let started else { return nil }
-        // A revocation applies even while the node waits, but is no copy of the cluster's records.
-        if store.isInUse, !store.startedEmpty || standing.hasMetPeer { return nil }
-        var facts = FirstCopyWait.Facts()
+    private func facts(_ standing: RecordStore.Standing) -> ServingRule.Facts {
+        var facts = ServingRule.Facts()
+        facts.awaitsPromisedCopy = awaitsPromisedCopy
+        facts.awaitsJoin = cluster()?.join.holdsReadiness != false
+        guard hasClusterKey, let cluster = cluster() else { return facts }
+        facts.held = store.level
+        facts.peers = relevantPeers(standing).map {
+            ServingRule.Peer(name: $0.name, pull: pull(from: $0), announcement: announcement(of: $0.name, in: cluster))
+        }
+        facts.hasTwoMembers = store.hasTwoMembers
+        facts.hasPulled = standing.hasMetPeer
+        facts.isStarting = store.holdsReadiness
+        facts.hasLastingFolder = store.whyWritesWouldNotLast == nil
+        facts.isEarly = isEarly
         facts.hasDomain = !lifecycle.setup.config.server.domain.isEmpty
-        facts.lacksKey = store.key == nil && store.whyWritesWouldNotLast == nil
-        for peer in store.replica.peers { facts.peers[peer.name] = pull(from: peer) }
-        facts.hasMetMember = standing.hasMetPeer && !store.members.isEmpty
-        facts.awaitsJoin = cluster.join.holdsReadiness
-        facts.isEarly = parts.loop.now - started < searchTime
+        facts.lacksKey = facts.hasLastingFolder && store.key == nil
+        // A revocation applies even while the node waits, but is no copy of the cluster's records.
+        facts.isEmpty = standing.hasMetPeer ? store.members.isEmpty && !store.isInUse : store.startedEmpty
         return facts
     }
 
-    private func pull(from peer: Replica.Peer) -> FirstCopyWait.Pull {
-        guard let failure = peer.failure else { return peer.wasPulled ? .done : .pending }
+    /// A hanging member that has announced nothing new must not delay a start.
+    private func relevantPeers(_ standing: RecordStore.Standing) -> [Replica.Peer] {
+        guard standing.hasMetPeer, !isEarly else { return store.replica.peers }
+        return store.replica.peers.filter { pull(from: $0) != .pending || $0.digest != store.map.digest }
+    }
+
+    private func pull(from peer: Replica.Peer) -> ServingRule.Pull {
+        guard peer.failure != nil else { return peer.wasPulled ? .done : .pending }
         let isKeyUnusable = store.key == nil && store.keyring.failure != nil
-        return isKeyUnusable || failure == CallFailure.otherKeys.description ? .otherKeys : .failed
+        return isKeyUnusable || peer.hasOtherKeys ? .otherKeys : .failed
+    }
+
+    private func announcement(of peer: String, in cluster: Cluster) -> ServingRule.Announcement {
+        if cluster.known[peer]?.supports(.recordLevels) == false { return .olderVersion }
+        return cluster.digests.level(of: peer).map { .holds($0) } ?? .pending
     }
 
     /// `invite-node` writes records of settings before it prints a token, so every copy has them. So does a restore into a pod.
@@ -171,10 +186,8 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private func progress(_ standing: RecordStore.Standing) -> RecordStore.Progress {
         guard !store.isCaughtUp, hasClusterKey, let cluster = cluster(), let started else { return .caughtUp }
         let waited = parts.loop.now - started
-        var awaited = store.replica.peers.filter { !$0.wasPulled && $0.failure == nil }
-        // A hanging member that has announced nothing new must not delay a start.
-        if standing.hasMetPeer, waited >= searchTime { awaited.removeAll { $0.digest == store.map.digest } }
-        if !awaited.isEmpty || store.recovery.awaitsAnswer, waited < Self.catchUpTimeMax { return store.progress }
+        let isPulling = relevantPeers(standing).contains { pull(from: $0) == .pending }
+        if isPulling || store.recovery.awaitsAnswer, waited < Self.catchUpTimeMax { return store.progress }
         if standing.hasMetPeer { return .caughtUp }
         let expectsNobody = formerPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
         // A member that had stopped may have come back while this node was down.
@@ -190,7 +203,9 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private func announce() {
         guard let cluster = cluster() else { return }
         nextAnnouncement = parts.loop.now + Self.announceInterval
-        cluster.digests.publish(store.peers.isEmpty ? 0 : store.map.digest, in: cluster)
+        guard !store.peers.isEmpty else { return cluster.digests.publish(0, level: nil, in: cluster) }
+        let level = ServingRule.announcement(facts(store.standing), store.standing.verdict)
+        cluster.digests.publish(store.map.digest, level: level, in: cluster)
     }
 
     /// Gossip keeps trying these addresses, so members find each other after any restart or partition.
@@ -223,7 +238,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
-        if let reason = store.standing.firstCopyWait { return self.report.advice(for: reason) }
+        if let advice = self.report.advice(for: store.standing) { return advice }
         if store.log.areRulesLost, !TrialReport(json: report).supports(.lostSettings) {
             return "the other version would overwrite the shared settings while records are lost; see piko server status problems"
         }

@@ -49,16 +49,38 @@ final class RecordsReport {
     }
 
     /// Why a node without the cluster's records serves nobody, and what to do.
-    func advice(for reason: FirstCopyWait.Reason) -> String {
-        let keyPath = store.keyring.path ?? RecordsKey.fileName
-        let steps =
-            switch reason {
-            case .searching: "wait until it has reached another node"
-            case .noAnswer: "start a node in cluster.join, or correct that list and reload; to begin a new cluster, list only this node"
-            case .noTransfer: "let it reach another node's gossip port by TCP and UDP, or restore a backup"
-            case .otherKeys: "copy the records key of a running node to \(keyPath), readable by the server's user, or restore a backup"
-            }
-        return "this node has never had the cluster's records, so it serves nobody; \(steps)"
+    func advice(for standing: RecordStore.Standing) -> String? {
+        let neverHad = "this node has never had the cluster's records, so it serves nobody"
+        switch standing.verdict {
+        case .open, .undecided:
+            return nil
+        case .waiting(.searching):
+            return "\(neverHad); wait until it has reached another node"
+        case .waiting(.noAnswer):
+            return "\(neverHad); start a node in cluster.join, or correct that list and reload; to begin a new cluster, list only this node"
+        case .waiting(.promisedCopy(let obstacle)):
+            return "\(neverHad); \(remedy(for: obstacle))"
+        case .closed(let closure):
+            return """
+                this node lacks the records of node \(standing.roster.label(closure.peer)), so it serves nobody; \
+                \(remedy(for: closure.obstacle)); if that node does not belong here, stop it and restart this node
+                """
+        }
+    }
+
+    private func remedy(for obstacle: ServingRule.Obstacle) -> String {
+        switch obstacle {
+        case .noTransfer:
+            return "let it reach another node's gossip port by TCP and UDP, or restore a backup"
+        case .otherKeys:
+            let keyPath = store.keyring.path ?? RecordsKey.fileName
+            return "copy the records key of a running node to \(keyPath), readable by the server's user, or restore a backup"
+        }
+    }
+
+    func whyNobodyIsServed(_ standing: RecordStore.Standing) -> String? {
+        if standing.areRulesLost { return "this node has lost records with access rules; see piko server status problems" }
+        return standing.verdict == .waiting(.searching) ? nil : advice(for: standing)
     }
 
     /// Notes when faults begin.
@@ -96,9 +118,9 @@ final class RecordsReport {
         if let advice = keyAdvice, store.isInUse {
             add("no key", .warning, "only the cluster key, which workers also hold, protects the cluster's records; \(advice)")
         }
-        if let reason = store.standing.firstCopyWait, reason != .searching {
+        if store.standing.verdict != .waiting(.searching), let advice = advice(for: store.standing) {
             // Nodes that boot together wait for each other, and that wait ends by itself.
-            add("first copy", reason == .noAnswer ? .warning : .critical, advice(for: reason))
+            add("first copy", store.standing.verdict.hasNoTimeLimit ? .critical : .warning, advice)
         }
         if store.progress == .isolated {
             var advice = "check cluster.join"

@@ -1,0 +1,38 @@
+// Which settings decide who gets in. `GuardSettingsTests` classifies every key, and checks that each guard is known everywhere. Pure.
+
+import PikoConfig
+import PikoNodeState
+import PikoServerSettings
+
+/// The guards besides the rules in `endpoints`.
+enum GuardSettings {
+    /// A node that can't apply a change of these closes all endpoints.
+    static let closingAllEndpoints = [
+        "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
+    ]
+    private static let sections = closingAllEndpoints + ["admin.auth", "proxy.refuse_http_to_tcp"]
+    /// These also occur in each of `proxy.ports`, and in a tenant's settings.
+    private static let endings = ["access.allow", "access.deny", "tls.client_cas", ".tenants"]
+
+    static func contains(_ key: String) -> Bool { SettingValues.isKey(key, in: sections) || endings.contains(where: key.hasSuffix) }
+
+    /// Warnings about the removed guards that `LostGuards` does not list, because they keep no visitor out.
+    static func warnings(from old: ServerConfig, to new: ServerConfig) -> [String] {
+        var found: [String] = []
+        if old.admin.auth.isEnabled, !new.admin.auth.isEnabled {
+            found.append("admin.auth: is removed, so the admin port asks for no token")
+        }
+        if !old.upstream.tls.clientAuthorities.isEmpty, new.upstream.tls.clientAuthorities.isEmpty {
+            found.append("upstream.tls.client_cas: is removed, so agents need no client certificate")
+        }
+        if agentsNeedToken(old), !agentsNeedToken(new) {
+            let key = old.upstream.auth.isEnabled ? "upstream.auth" : "upstream.tenants"
+            found.append("\(key): is removed, so agents need no token")
+        }
+        return found
+    }
+
+    private static func agentsNeedToken(_ config: ServerConfig) -> Bool {
+        config.upstream.auth.isEnabled || !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
+    }
+}

@@ -1,0 +1,149 @@
+// Decides whether a node may serve although it may lack its cluster's records. Without them, it would serve private endpoints to
+// anyone and accept revoked tokens. See docs/dev/records.md. Pure.
+
+/// Only a node that has never shared records believes a peer. So a stray node can't close a working cluster.
+enum ServingRule {
+    /// What became of the latest pull from a live peer.
+    enum Pull: CaseIterable {
+        case pending, done, failed, otherKeys
+
+        var hasFailed: Bool { self == .failed || self == .otherKeys }
+    }
+
+    /// What a peer says about its records in gossip.
+    enum Announcement: Hashable {
+        /// Its version announces nothing.
+        case olderVersion
+        case pending
+        case holds(RecordLevel)
+
+        var level: RecordLevel? { if case .holds(let level) = self { level } else { nil } }
+    }
+
+    struct Peer {
+        var name: String
+        var pull: Pull
+        var announcement: Announcement
+
+        /// An announcement matters only if the pull has failed.
+        var isPending: Bool { pull == .pending || pull.hasFailed && announcement == .pending }
+    }
+
+    struct Facts {
+        var held = RecordLevel.members
+        var peers: [Peer] = []
+        var hasTwoMembers = false
+        /// Whether this program has pulled from anyone.
+        var hasPulled = false
+        var isStarting = false
+        var hasLastingFolder = false
+        /// The node has joined with a token, or belongs to a restored cluster, and the records have not arrived yet.
+        var awaitsPromisedCopy = false
+        /// Whether the node still waits for an answer from `cluster.join`.
+        var awaitsJoin = false
+        /// Whether the start was only a moment ago, so that more peers may turn up.
+        var isEarly = false
+        var hasDomain = false
+        /// The state folder lasts, and has no usable records key.
+        var lacksKey = false
+        /// The node had no records at its start, and no peer has supplied any. Nodes that wait write no record about themselves.
+        var isEmpty = false
+
+        var hasSharedRecords: Bool { hasTwoMembers || hasPulled && !isStarting }
+    }
+
+    /// Why a node can't get a peer's records.
+    enum Obstacle {
+        case noTransfer, otherKeys
+    }
+
+    /// It outlasts the peer, which may only be restarting.
+    struct Closure: Equatable {
+        var lacking: RecordLevel
+        var peer: String
+        var obstacle: Obstacle
+    }
+
+    /// Why a starting node waits.
+    enum Wait: Equatable {
+        /// The search has just begun, or a transfer is under way.
+        case searching
+        /// No node of `cluster.join` has answered.
+        case noAnswer
+        case promisedCopy(Obstacle)
+    }
+
+    enum Verdict: Equatable {
+        case open
+        /// A starting node goes on waiting, and a serving node goes on serving.
+        case undecided
+        case waiting(Wait)
+        case closed(Closure)
+
+        var closure: Closure? { if case .closed(let closure) = self { closure } else { nil } }
+
+        /// Whether the node may stay out of service until an operator acts.
+        var hasNoTimeLimit: Bool {
+            switch self {
+            case .closed, .waiting(.promisedCopy): true
+            case .open, .undecided, .waiting(.searching), .waiting(.noAnswer): false
+            }
+        }
+    }
+
+    static func verdict(_ facts: Facts, after previous: Verdict) -> Verdict {
+        if let closure = previous.closure, !hasObtained(closure.lacking, facts) { return .closed(updated(closure, facts)) }
+        let timedVerdict = wait(facts).map(Verdict.waiting)
+        if facts.hasSharedRecords { return timedVerdict ?? .open }
+        // A pull that is under way may still show that this node belongs to a working cluster.
+        if facts.peers.contains(where: \.isPending) { return timedVerdict ?? .undecided }
+        if let closure = closure(facts) { return .closed(closure) }
+        return timedVerdict ?? .open
+    }
+
+    /// What the node tells its peers. Records that end with a pod, and those of a closed node, are no reason to close another node.
+    static func announcement(_ facts: Facts, _ verdict: Verdict) -> RecordLevel {
+        facts.hasLastingFolder && verdict.closure == nil ? facts.held : .members
+    }
+
+    /// The peer's level alone is no proof, because the pull may be older than its records.
+    private static func hasObtained(_ level: RecordLevel, _ facts: Facts) -> Bool {
+        facts.peers.contains { peer in
+            guard peer.pull == .done else { return false }
+            guard let announced = peer.announcement.level else { return peer.announcement == .olderVersion }
+            return announced >= level && facts.held >= level
+        }
+    }
+
+    private static func closure(_ facts: Facts) -> Closure? {
+        let failed = facts.peers.filter(\.pull.hasFailed)
+        for level in RecordLevel.allCases.reversed() where level > facts.held {
+            guard let peer = failed.first(where: { $0.announcement == .holds(level) }) else { continue }
+            return Closure(lacking: level, peer: peer.name, obstacle: obstacle(among: [peer]))
+        }
+        guard facts.isStarting, facts.hasLastingFolder, facts.held == .members else { return nil }
+        let older = failed.first { $0.announcement == .olderVersion && $0.pull == .otherKeys }
+        return older.map { Closure(lacking: .others, peer: $0.name, obstacle: .otherKeys) }
+    }
+
+    /// The advice to the operator follows the latest failure.
+    private static func updated(_ closure: Closure, _ facts: Facts) -> Closure {
+        guard let peer = facts.peers.first(where: { $0.name == closure.peer }), peer.pull.hasFailed else { return closure }
+        return Closure(lacking: closure.lacking, peer: peer.name, obstacle: obstacle(among: [peer]))
+    }
+
+    private static func obstacle(among peers: [Peer]) -> Obstacle {
+        peers.contains { $0.pull == .otherKeys } ? .otherKeys : .noTransfer
+    }
+
+    private static func wait(_ facts: Facts) -> Wait? {
+        let isPulling = facts.peers.contains { $0.pull == .pending }
+        if facts.awaitsPromisedCopy { return isPulling || facts.awaitsJoin ? .searching : .promisedCopy(obstacle(among: facts.peers)) }
+        guard facts.isStarting, facts.isEmpty, !facts.hasTwoMembers else { return nil }
+        guard facts.hasDomain || facts.lacksKey else { return nil }
+        if facts.hasDomain, facts.awaitsJoin { return facts.isEarly ? .searching : .noAnswer }
+        // Two empty nodes may meet each other before they meet their cluster.
+        if facts.isEarly, !facts.peers.isEmpty { return .searching }
+        return isPulling ? .searching : nil
+    }
+}

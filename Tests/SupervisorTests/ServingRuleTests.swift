@@ -1,0 +1,129 @@
+// When a node that may lack its cluster's records serves, for every combination of the facts.
+
+import Testing
+
+@testable import PikoSupervisor
+
+@Suite struct ServingRuleTests {
+    private typealias Facts = ServingRule.Facts
+    private typealias Peer = ServingRule.Peer
+    private typealias Verdict = ServingRule.Verdict
+    private typealias Flag = WritableKeyPath<Facts, Bool>
+
+    private let closingFlags: [Flag] = [\.hasTwoMembers, \.hasPulled, \.isStarting, \.hasLastingFolder]
+    private let waitingFlags: [Flag] = [\.awaitsPromisedCopy, \.awaitsJoin, \.isEarly, \.hasDomain, \.lacksKey, \.isEmpty]
+
+    private func closed(_ level: RecordLevel, by peer: String = "a", _ obstacle: ServingRule.Obstacle = .otherKeys) -> Verdict {
+        .closed(ServingRule.Closure(lacking: level, peer: peer, obstacle: obstacle))
+    }
+
+    private func peer(_ name: String, _ pull: ServingRule.Pull, _ announcement: ServingRule.Announcement) -> Peer {
+        Peer(name: name, pull: pull, announcement: announcement)
+    }
+
+    private func allPeers(named name: String) -> [Peer] {
+        let announcements: [ServingRule.Announcement] = [.olderVersion, .pending] + RecordLevel.allCases.map { .holds($0) }
+        return ServingRule.Pull.allCases.flatMap { pull in announcements.map { peer(name, pull, $0) } }
+    }
+
+    private func allFacts(varying flags: [Flag], peers: [Peer]) -> [Facts] {
+        var all = RecordLevel.allCases.map { Facts(held: $0, peers: peers) }
+        for flag in flags {
+            all += all.map { facts in
+                var changed = facts
+                changed[keyPath: flag] = true
+                return changed
+            }
+        }
+        return all
+    }
+
+    /// The table in docs/dev/records.md, row by row. Nil unless the node is closed.
+    private func lackedLevel(_ facts: Facts, before: RecordLevel?) -> RecordLevel? {
+        if let before {
+            let pulled = facts.peers.filter { $0.pull == .done }.map(\.announcement)
+            let isSupplied = facts.held >= before && pulled.contains { $0.level ?? .members >= before }
+            if !isSupplied, !pulled.contains(.olderVersion) { return before }
+        }
+        if facts.hasTwoMembers || !facts.isStarting && facts.hasPulled { return nil }
+        let others = facts.peers.filter { $0.pull != .done }
+        if others.contains(where: { $0.pull == .pending || $0.announcement == .pending }) { return nil }
+        if let highest = others.compactMap(\.announcement.level).max(), highest > facts.held { return highest }
+        let isLockedOut = others.contains { $0.announcement == .olderVersion && $0.pull == .otherKeys }
+        return isLockedOut && facts.isStarting && facts.hasLastingFolder && facts.held == .members ? .others : nil
+    }
+
+    private func fault(of facts: Facts, after previous: Verdict) -> String? {
+        let verdict = ServingRule.verdict(facts, after: previous)
+        if verdict.closure?.lacking != lackedLevel(facts, before: previous.closure?.lacking) { return "differs from the table" }
+        if ServingRule.verdict(facts, after: verdict).closure?.lacking != verdict.closure?.lacking { return "changes without a new fact" }
+        let announced = ServingRule.announcement(facts, verdict)
+        if announced > facts.held { return "announces too much" }
+        if verdict.closure != nil || !facts.hasLastingFolder, announced != .members { return "could close a peer" }
+        if facts.awaitsPromisedCopy { return verdict == .open || verdict == .undecided ? "serves without its promised copy" : nil }
+        if case .waiting = verdict, !facts.isStarting || facts.hasTwoMembers { return "waits although it has served or shared" }
+        let isPulling = facts.peers.contains { $0.pull == .pending }
+        return verdict == .open && isPulling && !facts.hasSharedRecords ? "opens before its first pull has ended" : nil
+    }
+
+    private func check(_ all: [Facts]) {
+        for previous in [.open, closed(.others), closed(.guards)] {
+            guard let facts = all.first(where: { fault(of: $0, after: previous) != nil }) else { continue }
+            Issue.record("\(fault(of: facts, after: previous) ?? ""): \(facts) after \(previous)")
+        }
+    }
+
+    @Test func everyCombinationWithUpToOnePeer() {
+        for peers in [[]] + allPeers(named: "a").map({ [$0] }) { check(allFacts(varying: closingFlags + waitingFlags, peers: peers)) }
+    }
+
+    @Test func everyPairOfPeers() {
+        for first in allPeers(named: "a") {
+            for second in allPeers(named: "b") { check(allFacts(varying: closingFlags, peers: [first, second])) }
+        }
+    }
+
+    @Test func aClosedNodeNeedsBothThePeersLevelAndItsOwn() {
+        let table: [(name: String, facts: Facts, verdict: Verdict)] = [
+            ("the peer has gone", Facts(), closed(.guards)),
+            ("a pull from before the peer had its guard", Facts(peers: [peer("b", .done, .holds(.guards))]), closed(.guards)),
+            ("a revocation at the closed node", Facts(held: .guards, peers: [peer("b", .done, .holds(.members))]), closed(.guards)),
+            ("the key is right, but the port is closed", Facts(peers: [peer("a", .failed, .holds(.guards))]), closed(.guards, .noTransfer)),
+            ("the key has arrived", Facts(held: .guards, peers: [peer("a", .done, .holds(.guards))]), .open),
+            ("the peer was rolled back", Facts(peers: [peer("a", .done, .olderVersion)]), .open),
+        ]
+        for row in table { #expect(ServingRule.verdict(row.facts, after: closed(.guards)) == row.verdict, "\(row.name)") }
+    }
+
+    @Test func theClosureNamesThePeerThatHoldsMost() {
+        let facts = Facts(peers: [peer("a", .otherKeys, .holds(.others)), peer("b", .failed, .holds(.guards))])
+        #expect(ServingRule.verdict(facts, after: .open) == closed(.guards, by: "b", .noTransfer))
+    }
+
+    @Test func anEmptyNodeWaitsAtItsStart() {
+        let empty = peer("b", .done, .holds(.members))
+        let table: [(name: String, facts: Facts, verdict: Verdict)] = [
+            ("the first node", Facts(isEarly: true, hasDomain: true), .open),
+            ("a join has begun", Facts(awaitsJoin: true, isEarly: true, hasDomain: true), .waiting(.searching)),
+            ("nobody answers", Facts(awaitsJoin: true, hasDomain: true), .waiting(.noAnswer)),
+            ("nobody answers, without a domain", Facts(awaitsJoin: true, lacksKey: true), .open),
+            ("nobody answers a member", Facts(hasTwoMembers: true, awaitsJoin: true, hasDomain: true), .open),
+            ("two empty nodes meet first", Facts(peers: [empty], isEarly: true, lacksKey: true), .waiting(.searching)),
+            ("a slow third node", Facts(peers: [peer("a", .pending, .pending), empty], lacksKey: true), .waiting(.searching)),
+            ("all nodes are new", Facts(peers: [empty], hasDomain: true), .open),
+            ("one of them has other keys", Facts(peers: [peer("a", .otherKeys, .holds(.members))], hasDomain: true), .open),
+            ("a promised copy is on its way", Facts(awaitsPromisedCopy: true, awaitsJoin: true), .waiting(.searching)),
+            ("nobody has it", Facts(peers: [empty], awaitsPromisedCopy: true), .waiting(.promisedCopy(.noTransfer))),
+            (
+                "its key is missing", Facts(peers: [peer("a", .otherKeys, .holds(.members))], awaitsPromisedCopy: true),
+                .waiting(.promisedCopy(.otherKeys))
+            ),
+        ]
+        for row in table {
+            var facts = row.facts
+            facts.isStarting = true
+            facts.isEmpty = true
+            #expect(ServingRule.verdict(facts, after: .open) == row.verdict, "\(row.name)")
+        }
+    }
+}
