@@ -71,9 +71,17 @@ enum BackupCommand {
             guard let old = try? FileContents.readFile(path, bytesMax: BackupArchive.bytesMax),
                 old.isEmpty || old.starts(with: BackupArchive.mark)
             else { throw CommandFailure("piko: \(path) exists and is not a backup; choose another name") }
-            if (try? BackupArchive(reading: old))?.isOfAnother(cluster: archive.cluster, domain: archive.domain) == true {
+            let earlier = try? BackupArchive(reading: old)
+            if earlier?.isOfAnother(cluster: archive.cluster, domain: archive.domain) == true {
                 throw CommandFailure(
                     "piko: \(path) is the backup of another cluster, or of one with other keys; move it away, or choose another name")
+            }
+            if earlier?.hasHadOwnersOrRules == true, !archive.hasHadOwnersOrRules {
+                throw CommandFailure(
+                    """
+                    piko: \(path) has users, tenants, rules or revocations, but this server has never had any; if it has lost its \
+                    state, restore that file; otherwise move the file away, or choose another name
+                    """)
             }
         }
         let bytes = archive.bytes

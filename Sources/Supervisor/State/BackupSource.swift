@@ -51,13 +51,18 @@ final class BackupSource: NodeFeature, OperationSource {
             throw ConfigError("this server has no state folder; set server.state_dir")
         }
         guard parts.records.progress != .catchingUp else {
-            throw ConfigError("this node is still catching up; wait until it is ready, or see piko server status problems")
+            let advice = "this node is still catching up; wait until it is ready, or see piko server status problems"
+            throw ConfigError(parts.records.standing.whyNobodyIsServed ?? advice)
         }
         guard parts.invocation.configPath.map(FileContents.isFileOrNothing) ?? true else {
             throw ConfigError("--config.path: is no regular file, so it can't be read again")
         }
         if parts.records.log.areRulesLost {
             throw ConfigError("this node has lost its access rules; keep your last backup, and see piko server status problems")
+        }
+        if parts.records.progress == .isolated, !parts.records.isInUse {
+            throw ConfigError(
+                "this node has no records, and got none from its cluster; back up another node, or see piko server status problems")
         }
         // A restore refuses the mistakes that a start tolerates, and by then nobody could correct them.
         let stored = try StoredSettings(parts.invocation.strictly, environment: environment)
