@@ -58,7 +58,7 @@ final class Node {
         parts, lifecycle: lifecycle, registry: registry, table: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries,
         helper: keySets.helper)
     private lazy var owners = OwnerService(
-        parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
+        parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases, ledger: ledger)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
     private lazy var tokens: TokenList = .init(records: parts.records, lifecycle: lifecycle, tenants: tenants, table: ownerTable)

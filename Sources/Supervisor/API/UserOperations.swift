@@ -137,7 +137,8 @@ struct UserOperations: OperationSource {
     private func create(_ change: UserChange, _ call: Call<UserSettings, UserDocument>, isChanged: Bool? = nil) throws {
         try store.invite(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), change) { invite, outcome in
             let entry = invite.auditEntry(call.input.json)
-            reply(to: call, invite: invite.document, isChanged: isChanged, audit: entry, after: outcome)
+            let warnings = invite.warning.map { [$0] } ?? []
+            reply(to: call, invite: invite.document, warnings: warnings, isChanged: isChanged, audit: entry, after: outcome)
         }
     }
 
@@ -233,7 +234,7 @@ struct UserOperations: OperationSource {
             ["\($0.name) already exists, so this invite has that user's endpoints and grants; for another person, choose another name"]
                 + (oldTokenWarning($0.name) ?? [])
         }
-        try store.invite(order, change) { done($0, warnings, $1) }
+        try store.invite(order, change) { invite, outcome in done(invite, warnings ?? invite.warning.map { [$0] }, outcome) }
     }
 
     private func oldTokenWarning(_ name: String) -> [String]? {

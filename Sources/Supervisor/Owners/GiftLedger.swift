@@ -89,6 +89,12 @@ final class GiftLedger: NodeFeature {
         return added + gone + oldest.dropFirst(Self.removedMax).map { .delete(RecordKey(.recipient, $0.key)) }
     }
 
+    /// The records that give a new user the settings that name it. They were meant for a user whose record is lost.
+    func changes(reassigningTo user: User) -> [RecordChange] {
+        let recipient = Recipient.user(id: user.idText, created: user.created)
+        return gifts.filter { $0.owner == .user(user.name) }.map { .set($0.key, recipient.json.documentBytes) }
+    }
+
     /// The records for a node whose own settings become the cluster's.
     var sharing: [RecordChange] { gifts.map { .set($0.key, recipient(of: $0).json.documentBytes) } }
 

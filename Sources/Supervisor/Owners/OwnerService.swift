@@ -32,6 +32,7 @@ struct NewInvite {
     let expiry: UInt64?
     let isOldKind: Bool
     var environmentLine: String?
+    var warning: String?
 }
 
 /// Checks each change against the table of owners, and writes its records.
@@ -44,6 +45,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private let files: OwnerFileWatch
     private let presence: UserPresence
     private let leases: LeaseKeeper
+    private let ledger: GiftLedger
     /// At most one for each connection of the control socket.
     private var waiting: [() -> Void] = []
     private lazy var patience = CallbackTimer(parts.loop) { [unowned self] in for run in exchange(&waiting, with: []) { run() } }
@@ -51,7 +53,11 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     /// How long the endpoints of an ended user may still be in the routing table, in milliseconds.
     private static let lingering: UInt64 = 30_000
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence, leases: LeaseKeeper) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence, leases: LeaseKeeper,
+        ledger: GiftLedger
+    ) {
+        self.ledger = ledger
         (self.parts, self.lifecycle, self.table, self.files, self.presence, self.leases) = (
             parts, lifecycle, table, files, presence, leases
         )
@@ -144,6 +150,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let user = known ?? User(id: max(Random.number(), 1), name: order.name, created: now / 1_000)
         var changes = try change.records(for: user)
         if let reason = obstacle(toInviting: user, isNew: known == nil) { throw Refusal(.conflict, field: "name", reason) }
+        let kept = known == nil ? use(of: user.name) : nil
+        if kept != nil { changes += ledger.changes(reassigningTo: user) }
         try checkGrants(change, of: user)
         if known == nil { changes.append(OwnerRecords.create(user)) }
         if endsOthers { changes += user.invites.map { OwnerRecords.revoke(Revocation(.id, $0.id)) } }
@@ -163,7 +171,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         changes.append(OwnerRecords.add(User.Invite(id: order.id, expiry: order.expiry, isOldKind: isOldKind), to: user.id))
         let invite = NewInvite(
             id: order.id, token: token.text, line: terms.login(token), expiry: order.expiry, isOldKind: isOldKind,
-            environmentLine: terms.environmentLine(token) { try? files.inviteFiles.read($0, bytesMax: 65_536) })
+            environmentLine: terms.environmentLine(token) { try? files.inviteFiles.read($0, bytesMax: 65_536) },
+            warning: kept.map { "\(user.name) gets the routes and rules that the server has kept for this name (\($0))" })
         try write(changes, isBestEffort: isOldKind) { done(invite, $0) }
     }
 
@@ -216,11 +225,21 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let name = user.name
         if table.book.isRevoked(Revocation(.subject, name)) { return "every token with the sub \(name) is revoked; choose another name" }
         guard isNew else { return table.book.blocker(of: user) }
+        let owned = table.names.use(ofName: name) ?? absentNames.use(ofName: name)
+        let used = mayBeLostUser(name) ? nil : use(of: name)
+        return (owned ?? used).map { "\(name) is in use: \($0); choose another name" }
+    }
+
+    /// After a loss of records, the settings and claims that name a user have outlasted that user.
+    private func mayBeLostUser(_ name: String) -> Bool {
+        parts.records.log.areRulesLost && table.named.authServices[name] == nil && !table.book.mayHaveFleet(name)
+    }
+
+    /// A setting, tunnel or claim that a new user of this name would get.
+    private func use(of name: String) -> String? {
         // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
         let guarded = table.book.endings[name] == nil ? table.named.guards[name] : nil
-        let configured = table.named.gifts[.user(name)] ?? guarded ?? Inheritance(table.book, table.named).ofUser(name)
-        let owned = table.names.use(ofName: name) ?? absentNames.use(ofName: name)
-        return (owned ?? configured ?? currentUse(of: name)).map { "\(name) is in use: \($0); choose another name" }
+        return table.named.gifts[.user(name)] ?? guarded ?? Inheritance(table.book, table.named).ofUser(name) ?? currentUse(of: name)
     }
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.
