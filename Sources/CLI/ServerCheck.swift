@@ -19,16 +19,17 @@ enum ServerCheck {
         let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners
         let overlaps = OwnerMap.mistakes(of: config, beside: owners.book.held)
         guard overlaps.isEmpty else { throw CommandFailure(overlaps.map { ConfigError($0).description }.joined(separator: "\n")) }
-        try ConfigurationFile.reporting { () throws(ConfigError) in
-            try AppliedGuards.check(config, stateFolder: config.server.stateFolder(environment: environment))
+        let folder = config.server.stateFolder(environment: environment)
+        // A folder that this user can't enter gets a warning below.
+        let accessProblem = StateFolderAccess.problem(of: folder)
+        if accessProblem == nil {
+            try ConfigurationFile.reporting { () throws(ConfigError) in try AppliedGuards.check(config, stateFolder: folder) }
         }
         try checkFiles(config)
         try checkKeys(config)
         var text = "# The configuration is valid. The server would run with these settings:\n"
         if let noteOnState { text += "# Note: \(noteOnState)\n" }
-        if let problem = StateFolderAccess.problem(of: config.server.stateFolder(environment: environment)) {
-            text += "# Warning: \(VisibleText.escaping(problem))\n"
-        }
+        if let accessProblem { text += "# Warning: \(VisibleText.escaping(accessProblem))\n" }
         if !config.upstream.tenantsFolder.isEmpty {
             text += "# upstream.tenants_dir: has \(tenants.upstream.tenants.count - config.upstream.tenants.count) valid tenants\n"
             for name in ((try? FileContents.names(in: config.upstream.tenantsFolder)) ?? []).filter(TenantFile.isMisnamed) {

@@ -25,7 +25,8 @@ extension SettingValues {
         do throws(SystemError) {
             if !folder.isEmpty { bytes = try FileContents.readFile(path, bytesMax: ConfigFile.bytesMax) }
         } catch {
-            if error.isTransient { throw ConfigError("server.state_dir: \(error); try again") }
+            let advice = error.isTransient ? "try again" : "check the owner and mode of that file"
+            if !error.isMissingFile { throw ConfigError("server.state_dir: \(error); \(advice)") }
         }
         if let bytes {
             try self.init(ConfigFile(name: path, bytes: bytes))

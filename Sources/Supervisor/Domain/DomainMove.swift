@@ -36,7 +36,7 @@ enum DomainMove {
         do throws(SystemError) {
             return try FileContents.names(in: folder)
         } catch {
-            guard error.isTransient else { return [] }
+            if error.isMissingFile { return [] }
             throw error
         }
     }
@@ -48,7 +48,7 @@ enum DomainMove {
             do throws(SystemError) {
                 return try FileContents.readFile(path, bytesMax: bytesMax)
             } catch {
-                if error.isTransient { failure = error }
+                if !error.isMissingFile { failure = error }
                 throw error
             }
         }
@@ -56,7 +56,7 @@ enum DomainMove {
             Set(((try? RevocationFile.read(path, read)) ?? []).map { ["\($0.part)", $0.value, $0.tenant] })
         }
         let isComplete = entries(old).isSubset(of: entries(new))
-        if let failure { throw ConfigError("server.state_dir: cannot compare the revoked tokens: \(failure); try again") }
+        if let failure { throw ConfigError("server.state_dir: cannot compare the revoked tokens: \(failure); fix that, and try again") }
         if isComplete { return }
         throw ConfigError("server.state_dir: \(new) lacks entries of \(old), so revoked tokens would work again; add them")
     }
