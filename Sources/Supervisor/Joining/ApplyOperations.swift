@@ -114,6 +114,7 @@ struct ApplyOperations: OperationSource {
         let warnings = EmptiedAllowLists.warnings(from: editor.running, to: config) + config.warnings
         plan.answer.warnings = warnings.map { "\($0.key): \($0.message)" }
         plan.answer.warnings += config.fleet.warnings(replacing: editor.running.fleet)
+        plan.answer.warnings += GuardSettings.warnings(from: editor.running, to: config)
         // This node's own file may override the shared values, which still change the other nodes.
         let lockout =
             AgentHostChange.warning(from: editor.running.upstream.host, to: config.upstream.host)
