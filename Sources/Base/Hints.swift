@@ -16,7 +16,12 @@ public enum Hints {
         /// One of these is, too; empty: nothing more is asked.
         var oneOf: [String] = []
         var hint: String
+        /// Whether the hint tells the reader to change a setting of the agent.
+        var namesSetting = false
     }
+
+    /// How `piko login` and `piko status` begin a failure to connect. They take no settings, so hints that name one are left out.
+    public static let loginFailure = "cannot log in to "
 
     /// What to do about a failure with that message; nil: nothing is known that the message does not say.
     public static func hint(for message: String) -> String? {
@@ -25,9 +30,11 @@ public enum Hints {
         if message == "timeout" { return unanswered }
         // A configuration speaks of timeouts and the like without anybody's having connected.
         let rows = message.hasPrefix("config: ") ? local : local + remote
-        return rows.first { row in
+        let found = rows.first { row in
             row.words.allSatisfy(message.contains) && (row.oneOf.isEmpty || row.oneOf.contains(where: message.contains))
-        }?.hint
+        }
+        if found?.namesSetting == true, message.hasPrefix(loginFailure) { return nil }
+        return found?.hint
     }
 
     /// The message, and the hint on a line of its own if there is one: for standard error.
@@ -93,10 +100,12 @@ public enum Hints {
             hint: """
                 the certificate is not signed by a trusted CA: \(TLSAdvice.inspection); for a private CA, set root_cas to its file \
                 (connect.tls.root_cas for the server); also check that the other side sends its full chain
-                """),
+                """,
+            namesSetting: true),
         Row(
             words: ["certificate is not for"],
-            hint: "connect with a name that is in the certificate, set tls.server_name to one, or get a certificate for this name"),
+            hint: "connect with a name that is in the certificate, set tls.server_name to one, or get a certificate for this name",
+            namesSetting: true),
         Row(words: ["certificate has expired"], hint: "renew it; if it should still be valid, check this machine's clock"),
         Row(
             words: ["certificate is not yet valid"],
@@ -109,7 +118,8 @@ public enum Hints {
             hint: "use an http:// URL, or the port that speaks TLS"),
         Row(
             words: ["refused the TLS handshake"], oneOf: ["certificate required", "handshake failure", "bad certificate", "unknown CA"],
-            hint: "the other side requires a client certificate: set cert and key to one signed by a CA in its client_cas"),
+            hint: "the other side requires a client certificate: set cert and key to one signed by a CA in its client_cas",
+            namesSetting: true),
         Row(words: ["the key does not fit the certificate"], hint: "cert and key don't belong together; the port's own certificate must come first in the file"),
     ]
 
@@ -158,9 +168,11 @@ public enum Hints {
         Row(words: ["Temporary failure in name resolution"], hint: "the name server does not answer: check /etc/resolv.conf and the network"),
         Row(
             words: [], oneOf: ["No route to host", "Network is unreachable", "Network unreachable"],
-            hint: "this machine can't reach that address: check its routes and firewalls; if the network requires a proxy, set connect.proxy_url"),
+            hint: "this machine can't reach that address: check its routes and firewalls; if the network requires a proxy, set connect.proxy_url",
+            namesSetting: true),
         Row(
             words: [], oneOf: ["timed out", "too long"],
-            hint: "no response: check the address and any firewall; if the network requires a proxy, set connect.proxy_url"),
+            hint: "no response: check the address and any firewall; if the network requires a proxy, set connect.proxy_url",
+            namesSetting: true),
     ]
 }

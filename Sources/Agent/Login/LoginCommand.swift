@@ -127,18 +127,21 @@ enum LoginCommand {
             return try BlockingClient(within: timeMax, bytesMax: 65_536).send(request, to: url, tls: credentials.server, through: proxy)
         } catch {
             let hint = if case .dial(let cause) = error { advice(for: cause, url) } else { "check the URL" }
-            throw ProgramError("cannot log in to \(url.settingText): \(error); \(hint)")
+            throw ProgramError("\(Hints.loginFailure)\(url.settingText): \(error); \(hint)")
         }
     }
 
     private static func advice(for error: DialError, _ url: ServerURL) -> String {
-        switch error {
-        case .unresolved: "check the name, and that it has a DNS record"
+        let variable = ProxyEnvironment.variable(for: url)
+        // A network that requires a proxy often resolves no outside names either.
+        let useProxy = "if your network requires a proxy, set \(variable)"
+        return switch error {
+        case .unresolved: "check the name, and that it has a DNS record; \(useProxy)"
         case .insecure(let reason) where TLSAdvice.hasUnknownIssuer(reason):
             "\(TLSAdvice.inspection); if the server has its own CA, pass --ca FILE"
         case .insecure: "if the server has its own CA, pass --ca FILE; otherwise its log says why it has no certificate for \(url.host)"
-        case .proxy: "check HTTPS_PROXY"
-        case .failed, .timedOut, .refused: "check that the server runs, and that its firewall lets port \(url.port) through"
+        case .proxy: "check \(variable)"
+        case .failed, .timedOut, .refused: "check that the server runs, and that its firewall lets port \(url.port) through; \(useProxy)"
         }
     }
 }

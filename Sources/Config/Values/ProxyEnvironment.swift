@@ -28,16 +28,19 @@ public struct ProxyEnvironment: Sendable {
         exceptions = ProxyExceptions(Self.find("NO_PROXY", variables)?.value ?? "")
     }
 
+    /// The variable that names the proxy for a server.
+    public static func variable(for url: ServerURL) -> String { url.isSecure ? "HTTPS_PROXY" : "HTTP_PROXY" }
+
     /// The proxy for a server; nil: none.
     public func proxy(for url: ServerURL) throws(ConfigError) -> NamedProxy? {
-        guard let (name, value) = Self.find(url.isSecure ? "HTTPS_PROXY" : "HTTP_PROXY", variables),
+        guard let (name, value) = Self.find(Self.variable(for: url), variables),
             !exceptions.contains(host: url.host, port: url.port)
         else { return nil }
         do throws(SettingError) {
             // "proxy:3128" is what many write.
             return NamedProxy(try OutboundProxy(url: value.contains("://") ? value : "http://\(value)"), from: name)
         } catch {
-            throw ConfigError("environment variable \(name): the value \(error.message); set \(ProxyConfig.key) to none to use no proxy")
+            throw ConfigError("environment variable \(name): the value \(error.message); correct it, or unset it to use no proxy")
         }
     }
 
