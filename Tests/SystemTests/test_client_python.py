@@ -231,6 +231,13 @@ def test_a_visitor_who_leaves_frees_the_service(piko, cluster, listening):
                 service.makefile("rb").read()
 
 
+@pytest.mark.parametrize(("statuses", "advised"), [((200, 403, 421, 421), [421]), ((403, 421), [403])])
+def test_the_first_421_gets_the_hint_even_after_successes(piko, statuses, advised):
+    request = piko._http.Head("POST / HTTP/1.1", [("Host", "web.test"), ("Origin", "http://web.test")])
+    advice = piko._host_header.HostAdvice()
+    assert [status for status in statuses if advice.is_due(request, status)] == advised
+
+
 def test_host_rewrite_changes_only_the_endpoints_own_origin(piko, cluster, web):
     host = f"ada-dev.{DOMAIN}"
     local = f"localhost:{web.server_port}"

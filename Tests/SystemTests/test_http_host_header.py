@@ -24,6 +24,14 @@ def test_service_gets_the_chosen_host(node, real_agent, service, endpoint, host,
     assert answer.get("set-cookie") == f"a=b; Domain={host.split(':')[0]}; Path=/"
 
 
+def test_the_first_421_gets_the_hint_even_after_successes(node, real_agent, service, endpoint, host):
+    recorder = agents.Recorder(lambda seen: response(421 if seen.get("x-checked") else 200))
+    agent = real_agent(node.upstream, "http", endpoint, service(recorder).port)
+    assert request(node.proxy, "POST", host=host, headers=[("Origin", f"http://{host}")]).status == 200
+    assert request(node.proxy, host=host, headers=[("X-Checked", "yes")]).status == 421
+    assert "--host-header rewrite" in agent.wait_log("refusing its public host name")["hint"]
+
+
 def test_host_is_the_clients_own_by_default(node, real_agent, service, endpoint, host):
     recorder = agents.Recorder(lambda seen: response(302, "Found", [("Location", "http://localhost/next")]))
     real_agent(node.upstream, "http", endpoint, service(recorder).port)

@@ -17,21 +17,27 @@ class HostAdvice:
     """Notices a service that seems to refuse its public name. It follows HostAdvice.swift."""
 
     _has_served = False
-    _is_settled = False
+    _has_accepted_origin = False
+    _has_advised = False
 
     def is_due(self, request: Head, status: int) -> bool:
         """True at most once."""
-        if self._is_settled:
+        if self._has_advised:
+            return False
+        if status == 421:
+            self._has_advised = True
+            return True
+        if self._has_accepted_origin:
             return False
         is_get = request.line.startswith("GET ")
         is_same_origin = bool(_own_origin(request).fullmatch(request.get("Origin")))
         if status < 300:
             self._has_served = True
-            self._is_settled = is_same_origin and (status == 101 or not is_get)
+            self._has_accepted_origin = is_same_origin and (status == 101 or not is_get)
             return False
-        is_refusal = status in (403, 421) or (status == 400 and is_get)
-        self._is_settled = (status == 403 and is_same_origin) or (is_refusal and not self._has_served)
-        return self._is_settled
+        is_refusal = status == 403 or (status == 400 and is_get)
+        self._has_advised = (status == 403 and is_same_origin) or (is_refusal and not self._has_served)
+        return self._has_advised
 
 
 def rewrite_origin(request: Head, service_host: str) -> None:
