@@ -81,6 +81,14 @@ import Testing
         #expect(try verdict(agents: agents, tunnel, tunnel).state.rawValue == state)
     }
 
+    @Test(arguments: [(#","failing_since":"2""#, "2"), ("", "3")])
+    func failuresStartWithTheirEventOrWithTheFirstOfTheirOwn(event: String, since: String) throws {
+        let entry = #"{"endpoints":[{"endpoint":"a","state":"failing"\#(event)}]}"#
+        let own = #"{"failures":[{"endpoint":"a","ongoing":true,"since":"3","cause":"service_unreachable"}]}"#
+        let noise = #"{"failures":[{"endpoint":"a","ongoing":true,"since":"1","cause":"client_left"}]}"#
+        #expect(try verdict(agents: 1, entry, own, noise).since == since)
+    }
+
     @Test func aWrongSettingIsNoStall() throws {
         let report = #"{"problems":[{"endpoint":"a","problem":"\#(Problem.Kind.configuration.rawValue)","text":"why"}]}"#
         let found = try verdict(agents: 1, report)

@@ -74,6 +74,7 @@ package struct EndpointHealth {
     private var isLockedOut = false
     private var offlineCause: EndpointEntry.LastFailure?
     private var lastLoss: String?
+    private var failingSince: String?
     private var lostNode: String?
     private var lastFailure = EndpointEntry.LastFailure()
 
@@ -105,6 +106,7 @@ package struct EndpointHealth {
         if let since = entry.offlineSince { lastLoss = max(lastLoss ?? "", since) }
         if let failure = entry.lastFailure, failure.time > lastFailure.time { lastFailure = failure }
         lostNode = lostNode ?? entry.lostNode
+        failingSince = failingSince ?? entry.failingSince
     }
 
     package var offlineSince: String? { agents == 0 ? lastLoss : nil }
@@ -125,11 +127,21 @@ package struct EndpointHealth {
         verdict.state = state
         verdict.severity = severity(at: now)
         (verdict.cause, verdict.text) = reason
-        verdict.since = offlineSince ?? (state == .stalled ? stall?.since : ongoing.map(\.since).min() ?? mistake?.since)
+        verdict.since = since
         // The severity decides, then the state, and then whether a reason is known.
         let level = [.critical, .warning, nil].firstIndex(of: verdict.severity) ?? 0
         verdict.rank = 100 * level + 10 * state.order + (rejection == nil ? 1 : 0)
         return verdict
+    }
+
+    /// When the state began. If the history has an event for it, that event's time counts.
+    private var since: String? {
+        switch state {
+        case .offline: offlineSince
+        case .failing: failingSince ?? ongoing.filter { $0.knownCause?.isOfEndpoint == true }.map(\.since).min()
+        case .stalled: stall?.since
+        default: ongoing.map(\.since).min() ?? mistake?.since
+        }
     }
 
     /// The latest failure that is not the endpoint's own: a token or a limit, for example. Everyday failures must not hide it.

@@ -65,6 +65,7 @@ package struct EndpointEntry: Document {
     package var bytesIn: UInt64 = 0
     package var bytesOut: UInt64 = 0
     package var offlineSince: String?
+    package var failingSince: String?
     package var lostNode: String?
     package var lastFailure: LastFailure?
     package var user: String?
@@ -86,6 +87,7 @@ package struct EndpointEntry: Document {
         fields.map("bytes_in", &bytesIn)
         fields.map("bytes_out", &bytesOut)
         fields.optional("offline_since", &offlineSince)
+        fields.optional("failing_since", &failingSince, "The time of its event failing, until it has recovered.")
         fields.optional("lost_node", &lostNode, "The unreachable node that had its last agent.")
         fields.optional("last_failure", &lastFailure)
         fields.optional("user", &user, "The invited user who owns an offline endpoint.")

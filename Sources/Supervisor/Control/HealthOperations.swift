@@ -60,7 +60,9 @@ final class HealthOperations: OperationSource {
     /// This node's reports, or nil if it is too busy. They leave out quiet, healthy endpoints, so that they stay small.
     private func collect(_ done: @escaping (NodeReports?) -> Void) {
         var reports = NodeReports()
-        reports.endpoints = endpoints().filter { $0.state == .offline || $0.state == .failing || $0.recentRequests != nil }
+        reports.endpoints = endpoints().filter { entry in
+            entry.state == .offline || entry.state == .failing || entry.failingSince != nil || entry.recentRequests != nil
+        }
         var questions: [(StatusRoute, list: String)] = [(.failures, "failures"), (.problems, "problems"), (.impairedTunnels, "tunnels")]
         func askNext() {
             guard let (route, list) = questions.popLast() else {

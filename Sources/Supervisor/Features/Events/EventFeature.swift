@@ -219,11 +219,15 @@ final class EventFeature: NodeFeature, OperationSource {
         metrics.counter("piko_events_skipped_total", "States and samples of endpoints that were forgotten for lack of memory.", skipped)
     }
 
-    /// Adds the last minute to an endpoint's status. If it is offline, also whose it is and why its agent has gone.
+    /// Adds the last minute to an endpoint's status, and the start of its trouble as the history has it.
+    /// If it is offline, also whose it is and why its agent has gone.
     func explain(_ entry: inout EndpointEntry) {
         reporter.recent.complete(&entry)
-        guard entry.state == .offline else { return }
         let endpoint = entry.name.whole
+        entry.failingSince = start(of: .failing, endpoint)
+        guard entry.state == .offline else { return }
+        // The routing table counts anew when gossip forgets a lost node.
+        entry.offlineSince = start(of: .outage, endpoint) ?? entry.offlineSince
         entry.user = facts.user(of: endpoint)
         var known = outages.ends[endpoint].map { (cause: $0.cause, text: $0.text) }
         if let outage = book[Condition.Key(.outage, endpoint)], outage.isOpen {
@@ -240,6 +244,12 @@ final class EventFeature: NodeFeature, OperationSource {
         entry.offlineCause?.text = known.text
         let since = entry.offlineSince ?? ""
         entry.offlineCause?.time = since
+    }
+
+    /// Nil unless the condition is open.
+    private func start(of topic: Condition.Topic, _ endpoint: String) -> String? {
+        guard let condition = book[Condition.Key(topic, endpoint)], condition.isOpen else { return nil }
+        return Timestamp.text(unixNanoseconds: UInt64(clamping: condition.since.milliseconds) &* 1_000_000)
     }
 
     /// A listed token that an agent uses gets one warning, with the list's advice.
