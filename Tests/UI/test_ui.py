@@ -70,7 +70,7 @@ def test_endpoints_are_shown_sorted_and_searched(page):
         return next((one for one in page.rows("traffic") if one["Endpoint"] == name), None)
     page.wait(lambda: all(row(name) and figure(row(name)["Requests/s"]) > 0 for name in ENDPOINTS), "each endpoint's requests")
     one = row("billing")
-    assert one["Agents"] == "2" and one["State"] == "serving" and one["Errors, 15 s"] == "0 %" and one["Nodes"] == "n1, n2" and figure(one["Requests"]) > 0
+    assert one["Agents"] == "2" and one["State"] == "serving" and one["Errors, 1 min"] == "0 %" and one["Nodes"] == "n1, n2" and figure(one["Requests"]) > 0
     page.wait(lambda: figure(row("billing")["Mean latency"]), "a mean latency")
     page.show("endpoints")
     search = page.find_element(By.ID, "endpoint-search")
@@ -439,11 +439,11 @@ def test_outage(page, cluster):
         expected = {"legacy-crm": ("bad", "the agent can't connect to its service"), "payments": ("bad", "no agent serves this endpoint"),
                     "chekout": ("warning", "no agent serves this endpoint; an agent serves the similar name checkout")}
         page.wait(lambda: problems(page) == expected, lambda: problems(page))
-        assert page.text("#state") == "2 problems" and page.find_element(By.ID, "mark").get_attribute("class") == "mark bad"
+        assert page.text("#state") == "2 problems, 1 warning" and page.find_element(By.ID, "mark").get_attribute("class") == "mark bad"
         # The failing ones come first, with their share of errors.
-        rows = page.wait(lambda: (now := page.rows("traffic")) and all(row["Errors, 15 s"] == "100 %" for row in now[:2]) and now, "the shares")
+        rows = page.wait(lambda: (now := page.rows("traffic")) and all(row["Errors, 1 min"] == "100 %" for row in now[:2]) and now, "the shares")
         assert {row["Endpoint"] for row in rows[:2]} == {"legacy-crm", "payments"} and {row["State"] for row in rows[:2]} == {"failing", "offline"}
-        assert all(row["Errors, 15 s"] == "100 %" and row["Cause"] for row in rows[:2]) and rows[2]["State"] == "serving"
+        assert all(row["Errors, 1 min"] == "100 %" and row["Cause"] for row in rows[:2]) and rows[2]["State"] == "serving"
         failures = {(row["Endpoint"], row["Cause"]): row for row in page.rows("failures")}
         assert failures["payments", "no agent serves this endpoint"]["Status"] == "502"
         page.show("overview")

@@ -14,8 +14,7 @@ import { currentView, linkTo, showView } from "./views.js";
 
 const EVERY = 2000;              // between two rounds
 const TOLD_EVERY = 10_000;       // for what changes seldom and is long: routes and certificates
-const FADING = 0.85;             // per reading: an error share covers about the last 15 seconds
-const WINDOW = 60;               // seconds that a point of a chart covers
+const WINDOW = 60;               // seconds that each rate of traffic covers, in tables and charts alike
 const NODES_MAX = 64;            // nodes that are asked
 const $ = (id) => document.getElementById(id);
 
@@ -80,24 +79,31 @@ async function askEndpoints(name) {
   return [...traffic.values()];
 }
 
+const NO_TRAFFIC = { requests: 0, errors: 0, seconds: 0, bytes_in: 0, bytes_out: 0 };
+
+/** What an endpoint's counter has gained since a reading. An endpoint that the reading lacks began at zero. */
+const gain = (entry, reading, name) => Math.max(0, entry[name] - (reading.entries.get(endpointKey(entry)) ?? NO_TRAFFIC)[name]);
+
+/** An endpoint's rates in the window, or in as much of it as this page has seen. */
+function endpointRates(node, entry) {
+  const oldest = node.readings[0];
+  const seconds = (node.readings.at(-1).time - oldest.time) / 1000;
+  const per = (name) => seconds ? gain(entry, oldest, name) / seconds : 0;
+  const rates = {
+    requests: per("requests"), errors: per("errors"), bytesIn: per("bytes_in"), bytesOut: per("bytes_out"),
+    count: gain(entry, oldest, "requests"), seconds: gain(entry, oldest, "seconds"), total: entry.requests, entry,
+  };
+  // The node's own counts cover the whole window from the first reading on. But they include TCP connections.
+  if (!entry.recent_requests || entry.connections) return rates;
+  const counted = Math.max(1, Math.min(WINDOW, node.now.uptime_seconds));
+  return { ...rates, requests: entry.recent_requests / counted, errors: entry.recent_errors / counted };
+}
+
 function readEndpoints(node, entries) {
-  const [now, before, time] = [new Map(entries.map((entry) => [endpointKey(entry), entry])), node.traffic, performance.now()];
-  const seconds = (time - node.trafficTime) / 1000;
-  const earlier = node.trafficRates;
-  node.trafficRates = new Map();
-  for (const [key, entry] of now) {
-    // One that was not there a reading ago began at nothing.
-    const old = before?.get(key) ?? (before ? { requests: 0, errors: 0, seconds: 0, bytes_in: 0, bytes_out: 0 } : entry);
-    const per = (name) => perSecond(entry[name], old[name], seconds);
-    const lately = (name, kept) => per(name) + (earlier.get(key)?.[kept] ?? 0) * FADING;
-    node.trafficRates.set(key, {
-      recentRequests: lately("requests", "recentRequests"), recentErrors: lately("errors", "recentErrors"),
-      requests: per("requests"), errors: per("errors"), bytesIn: per("bytes_in"), bytesOut: per("bytes_out"),
-      count: Math.max(0, entry.requests - old.requests), seconds: Math.max(0, entry.seconds - old.seconds), total: entry.requests, entry,
-    });
-  }
-  node.traffic = now;
-  node.trafficTime = time;
+  const time = performance.now();
+  while (node.readings.length > 1 && time - node.readings[0].time > WINDOW * 1000) node.readings.shift();
+  node.readings.push({ time, entries: new Map(entries.map((entry) => [endpointKey(entry), entry])) });
+  node.trafficRates = new Map(entries.map((entry) => [endpointKey(entry), endpointRates(node, entry)]));
 }
 
 /** The last hour in samples. Older nodes don't report the current minute, so this page's readings stand in for it. */
@@ -128,7 +134,7 @@ async function readHealth() {
   healthDue = Infinity;
   // After a failure, the verdicts stay for one more round, until the nodes have given their own.
   health = await ask("cluster/health").catch(() => ({ now: health.now, nodes: [], verdicts: health.nodes.length ? health.verdicts : [] }));
-  healthDue = performance.now() + Math.max(0, ...[...nodes.values()].map((node) => node.traffic?.size ?? 0));
+  healthDue = performance.now() + Math.max(0, ...[...nodes.values()].map((node) => node.trafficRates.size));
 }
 
 async function read(node) {
@@ -139,11 +145,11 @@ async function read(node) {
   const name = node.isAlone ? null : node.id;
   try {
     const now = await ask("node", name);
-    if (now.started !== node.now?.started) node.traffic = null;
+    if (now.started !== node.now?.started) node.readings = [];
     node.rates = difference(now, node.now);
     node.now = now;
     // A long list is read less often: every ten seconds for 10,000 endpoints.
-    if (!node.traffic || performance.now() - node.trafficTime > node.traffic.size) {
+    if (!node.readings.length || performance.now() - node.readings.at(-1).time > node.trafficRates.size) {
       const entries = await askEndpoints(name);
       readEndpoints(node, entries);
       node.verdicts = isJudged(node) ? [] : await askIfKnown("health", name, null) ?? verdictsOfOlderNode(entries);
@@ -154,7 +160,7 @@ async function read(node) {
     node.problem = "";
   } catch (error) {
     // A refusal of this page's token shows in the next round: the list of nodes is asked for first.
-    Object.assign(node, { problem: error.message ?? String(error), rates: null, traffic: null, trafficRates: new Map() });
+    Object.assign(node, { problem: error.message ?? String(error), rates: null, readings: [], trafficRates: new Map() });
   } finally {
     node.isBusy = false;
   }
@@ -203,7 +209,7 @@ async function round() {
     clusterProblem = members.length > NODES_MAX ? `The cluster has ${members.length} nodes; the first ${NODES_MAX} are shown.` : "";
     for (const id of nodes.keys()) if (!members.some((one) => one.id === id)) nodes.delete(id);
     for (const one of members.slice(0, NODES_MAX)) {
-      const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], verdicts: [], trafficRates: new Map(), problem: "" };
+      const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], verdicts: [], readings: [], trafficRates: new Map(), problem: "" };
       nodes.set(one.id, Object.assign(node, one));
     }
     $("content").hidden = false;
@@ -266,7 +272,7 @@ function problemLink({ noun, names, subject, text, isListed }) {
   return names.size > 1 ? linkTo("endpoints", { search: text }) : linkTo("endpoint", { name: subject });
 }
 
-/** Shows what needs attention: { mark, subject, text, since, share }. */
+/** Shows what needs attention: { mark, subject, text, since, start, share }. */
 function showProblems(all) {
   const list = $("problems");
   const isExpanded = $("more-problems").ariaExpanded === "true";
@@ -281,7 +287,7 @@ function showProblems(all) {
     setText(line.children[3], one.names?.size > 1 ? listed([...one.names].map(label), 4) : "");
     setText(line.children[1], withMoments(one.names?.size > 1 ? one.text.replace("this endpoint", "them") : one.text));
     const share = one.share > 0 ? `${percent(one.share)} of requests fail` : "";
-    const since = one.since === null || one.since === undefined ? "" : `since ${clock(one.since)} (${age(one.since)})`;
+    const since = one.start ? `${one.names.size > 1 ? "the first " : ""}since ${moment(one.start)} (${age(one.since)})` : "";
     setText(line.children[2], [share, since].filter(Boolean).join(", "));
   });
   $("more-problems").hidden = all.length <= PROBLEMS_MAX;
@@ -291,9 +297,6 @@ function showProblems(all) {
     showProblems(all);
   };
 }
-
-/** The time so many seconds ago. */
-const clock = (ago) => moment(Date.now() - ago * 1000);
 
 function fail(error) {
   say("bad", "The admin port does not answer");
@@ -345,7 +348,7 @@ function drawTotals() {
   const bounds = answering[0]?.now.requests.latency_bounds_seconds ?? [];
   const counts = [...bounds, Infinity].map((_, index) => total((one) => one.latency_counts[index]));
   // A node that started lately has a shorter past.
-  const range = `in ${age(seconds > span - 35 ? span : seconds < 60 ? seconds : Math.round(seconds / 60) * 60).replace(" 0 min", "")}`;
+  const range = `in ${age(seconds > span - 35 ? span : seconds < 300 ? seconds : Math.round(seconds / 60) * 60).replace(" 0 min", "")}`;
   tile("Requests", count(requests), `${range}, ${number(sum(answering, (node) => node.now.requests.in_flight))} in flight`);
   tile("Errors", count(errors), `${range}, ${percent(requests ? errors / requests : 0)} of requests`, errors ? "bad" : "");
   tile("Latency", percentile(counts, bounds, 0.99).text, `p99 ${range}; p50 ${percentile(counts, bounds, 0.5).text}`);
@@ -370,8 +373,8 @@ const tables = {
     { name: "Up for", isFigure: true, value: (row) => row.now?.uptime_seconds, text: (row) => age(row.now?.uptime_seconds) },
     { name: "Endpoints", isFigure: true, value: (row) => row.now?.endpoints ?? row.endpoints, text: (row) => number(row.now?.endpoints ?? row.endpoints) },
     { name: "Tunnels", isFigure: true, value: (row) => row.now?.upstreams ?? row.upstreams, text: (row) => number(row.now?.upstreams ?? row.upstreams) },
-    { name: "Requests/s", isFigure: true, value: (row) => row.rates?.requests, text: (row) => rate(row.rates?.requests) },
-    { name: "Errors/s", isFigure: true, value: (row) => row.rates?.errors, text: (row) => rate(row.rates?.errors), kind: (row) => row.rates?.errors ? "bad" : "muted" },
+    { name: "Requests/s", isFigure: true, value: (row) => row.requestRate, text: (row) => rate(row.requestRate) },
+    { name: "Errors/s", isFigure: true, value: (row) => row.errorRate, text: (row) => rate(row.errorRate), kind: (row) => row.errorRate ? "bad" : "muted" },
     { name: "In flight", isFigure: true, value: (row) => row.now?.requests.in_flight, text: (row) => number(row.now?.requests.in_flight) },
     { name: "CPU", isFigure: true, value: (row) => row.rates?.cpu, text: (row) => percent(row.rates?.cpu) },
     { name: "Memory", isFigure: true, value: (row) => row.now?.memory_bytes, text: (row) => bytes(row.now?.memory_bytes) },
@@ -379,11 +382,11 @@ const tables = {
   ...endpointTables,
   ...eventTables,
   failures: new Table($("failures"), "Last failures of requests and agents", [
-    { name: "Last", value: (row) => -row.ago, text: (row) => clock(row.ago), kind: () => "name", isRanked: true, title: (row) => `${age(row.ago)} ago` },
+    { name: "Last", value: (row) => -row.ago, text: (row) => moment(row.last), kind: () => "name", isRanked: true, title: (row) => `${age(row.ago)} ago` },
     { name: "Endpoint", value: (row) => row.key, text: (row) => row.key || "–", kind: () => "name", title: (row) => row.key },
     { name: "Cause", value: (row) => row.port === "upstream" ? `agent rejected: ${row.text}` : row.text, kind: () => "cause", title: (row) => row.cause },
     { name: "Times", isFigure: true, value: (row) => row.count, text: (row) => number(row.count) },
-    { name: "Since", value: (row) => -row.sinceAgo, text: (row) => clock(row.sinceAgo), kind: () => "name", isRanked: true },
+    { name: "Since", value: (row) => -row.sinceAgo, text: (row) => moment(row.start), kind: () => "name", isRanked: true },
     { name: "Status", isFigure: true, value: (row) => row.status, text: (row) => row.status || "–" },
     { name: "Request", value: (row) => `${row.method ?? ""} ${row.path ?? ""}`.trim() || "–", kind: () => "name", title: (row) => row.request_id ? `request ${row.request_id}` : "" },
     { name: "From", value: (row) => row.client_addr ?? row.agent_addr ?? "–", kind: () => "name" },
@@ -424,11 +427,11 @@ function endpointRows(all, verdicts) {
   for (const node of all) {
     for (const [key, traffic] of node.trafficRates) {
       if (!rows.has(key)) {
-        rows.set(key, { key, tenant: traffic.entry.tenant, holders: [], agents: 0, recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, totalErrors: 0 });
+        rows.set(key, { key, tenant: traffic.entry.tenant, holders: [], agents: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, totalErrors: 0 });
       }
       const row = rows.get(key);
       const entry = traffic.entry;
-      for (const name of ["recentRequests", "recentErrors", "requests", "errors", "bytesIn", "bytesOut", "count", "seconds", "total"]) row[name] += traffic[name];
+      for (const name of ["requests", "errors", "bytesIn", "bytesOut", "count", "seconds", "total"]) row[name] += traffic[name];
       row.totalErrors += entry.errors;
       row.agents += entry.agents ?? 0;
       if (entry.agents) row.holders.push(node);
@@ -439,8 +442,9 @@ function endpointRows(all, verdicts) {
     row.mean = row.count ? row.seconds / row.count : null;
     const usual = { state: row.agents ? "serving" : "idle", mark: row.agents ? "good" : "", text: "", since: null };
     Object.assign(row, verdicts.get(row.key) ?? usual);
-    // The share is unknown (null) until the page has seen a request.
-    row.share = !WEIGHTS[row.mark] && !row.errors ? 0 : row.recentRequests ? Math.min(1, row.recentErrors / row.recentRequests) : null;
+    // Without a request, the share of an endpoint in trouble is unknown.
+    const withoutRequests = WEIGHTS[row.mark] ? null : 0;
+    row.share = row.requests ? Math.min(1, row.errors / row.requests) : withoutRequests;
   }
   return [...rows.values()];
 }
@@ -467,6 +471,15 @@ function samplesAt(node, ago) {
   }).filter((one) => one.share > 0);
 }
 
+const totalIn = (samples, get) => sum(samples, (one) => get(one) * one.share);
+const rateIn = (samples, name) => totalIn(samples, (one) => one[name]) / totalIn(samples, (one) => one.seconds);
+
+/** A node's part of a chart's latest point. Null if it is unknown. */
+function presentRate(node, name) {
+  const samples = node.history && !node.problem ? samplesAt(node, 0) : [];
+  return node.now && samples.length ? rateIn(samples, name) : null;
+}
+
 /**
  * Each chart's point for that window: { values, texts }. Null if no node knows the time.
  * The present gets the same window as the past. Otherwise two quiet seconds would look like an outage.
@@ -474,10 +487,9 @@ function samplesAt(node, ago) {
 function pointsAt(all, ago) {
   const ofNodes = all.map((node) => samplesAt(node, ago)).filter((samples) => samples.length);
   if (!ofNodes.length) return null;
-  const total = (samples, get) => sum(samples, (one) => get(one) * one.share);
-  const rateOf = (name) => sum(ofNodes, (samples) => total(samples, (one) => one[name]) / total(samples, (one) => one.seconds));
+  const rateOf = (name) => sum(ofNodes, (samples) => rateIn(samples, name));
   const bounds = all[0].now.requests.latency_bounds_seconds;
-  const counts = [...bounds, Infinity].map((_, index) => total(ofNodes.flat(), (one) => one.latency_counts[index]));
+  const counts = [...bounds, Infinity].map((_, index) => totalIn(ofNodes.flat(), (one) => one.latency_counts[index]));
   const latencies = [0.5, 0.99].map((share) => percentile(counts, bounds, share));
   return {
     requests: { values: [rateOf("requests")] },
@@ -502,7 +514,11 @@ function drawCharts(all) {
 
 function draw() {
   const all = [...nodes.values()];
-  for (const node of all) [node.shown, node.mark, node.isExplained] = judge(node);
+  for (const node of all) {
+    [node.shown, node.mark, node.isExplained] = judge(node);
+    node.requestRate = presentRate(node, "requests");
+    node.errorRate = presentRate(node, "errors");
+  }
   const answering = all.filter((node) => node.now && !node.problem);
   const failures = mergeFailures(answering.map((node) => ({ node: node.id, now: node.now.now, failures: node.failures })));
   const reports = mergeReports(answering.map((node) => ({ node: node.id, now: node.now.now, problems: node.reports })));
@@ -540,7 +556,7 @@ function draw() {
   const problems = findProblems(endpoints, verdicts, all, reports);
   showProblems(problems);
   say(...summarize(problems, endpoints, all.length));
-  setText($("updated"), clock(0));
+  setText($("updated"), moment(Date.now()));
   $("content").classList.remove("stale");
 }
 

@@ -1,4 +1,5 @@
-// The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, which are read only for the endpoints in sight.
+// The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, or without an agent from the server's
+// explanation. They are read only for the endpoints in sight.
 
 import { api, ask, askIfKnown, nodeLabel, session } from "./client.js";
 import { confirmChange, words } from "./dialog.js";
@@ -13,7 +14,7 @@ const $ = (id) => document.getElementById(id);
 const muted = (condition) => condition ? "muted" : "";
 const unique = (list) => [...new Set(list)];
 
-/** By endpoint: { due, agents, tunnels, addresses, owner, access }. */
+/** By endpoint: { due, agents, tunnels, addresses, owner, kind, access, serverAccess }. */
 const profiles = new Map();
 const profile = (row) => profiles.get(row.key) ?? { tunnels: [], addresses: [] };
 
@@ -32,16 +33,45 @@ function accessOf(tunnels, isComplete) {
   return `protected: ${unique(tunnels.map((one) => one.guards.join(" and "))).join(", or ").replaceAll("-", " ")}`;
 }
 
-async function readProfile(row) {
-  profiles.set(row.key, { ...profile(row), due: Infinity, agents: row.agents });
+async function askProfile(row) {
   const answers = await Promise.all(row.holders.map((node) => askTunnels(row.key, node).catch(() => [])));
   const tunnels = answers.flat();
   const isComplete = answers.every((list) => list.length) && tunnels.length >= row.agents;
-  profiles.set(row.key, {
-    due: performance.now() + KEPT, agents: row.agents, tunnels, access: accessOf(tunnels, isComplete),
+  return {
+    tunnels, access: accessOf(tunnels, isComplete),
     addresses: [...new Map(tunnels.flatMap((one) => one.addresses ?? []).map((one) => [one.url, one])).values()],
     owner: listed(unique(tunnels.map((one) => one.subject).filter(Boolean)), 2), kind: unique(tunnels.map((one) => one.kind)).join(", "),
-  });
+  };
+}
+
+/** What the server enforces by itself. The next agent may add guards of its own, so the answer is never "public". */
+function serverAccessOf(ways) {
+  if (!ways.length) return "";
+  if (ways.every((way) => way.state === "closed")) return "closed";
+  return ways.some((way) => way.state === "open") ? "no server guard" : "protected";
+}
+
+/** Only the tunnels knew the agent's kind and guards. What this page saw of them stays, until the server's guards change. */
+async function askProfileWithoutAgent({ key }, last) {
+  // "other" stands for the traffic of the endpoints beyond a node's limit.
+  const explanation = key === "other" ? null : await api("GET", `explain?${new URLSearchParams({ endpoint: key })}`).catch(() => null);
+  const ways = explanation?.ways ?? [];
+  const serverAccess = serverAccessOf(ways) || last.serverAccess;
+  const hasChanged = last.serverAccess && last.serverAccess !== serverAccess;
+  const urls = ways.filter((way) => way.address.includes("://") && way.way !== "inference");
+  const usable = urls.filter((way) => way.state !== "closed");
+  const addresses = last.kind ? last.addresses.map(({ url }) => url) : (usable.length ? usable : urls).map((way) => way.address);
+  return {
+    tunnels: [], addresses: addresses.map((url) => ({ url })), kind: last.kind, owner: last.owner || explanation?.owner,
+    access: !hasChanged && last.access || serverAccess, serverAccess,
+  };
+}
+
+async function readProfile(row) {
+  const last = profile(row);
+  profiles.set(row.key, { ...last, due: Infinity, agents: row.agents });
+  const found = await (row.agents ? askProfile(row) : askProfileWithoutAgent(row, last));
+  profiles.set(row.key, { ...found, due: performance.now() + KEPT, agents: row.agents });
 }
 
 function readProfiles(rows, redraw) {
@@ -74,10 +104,11 @@ export function publicURL(row) {
 
 function firstAddress(row) {
   const { addresses, kind } = profile(row);
-  if (row.state === "offline") return `no agent for ${age(row.since)}`;
   if (!addresses.length) return kind && kind !== "http" ? `${kind}, no public port` : "";
   return addressText(addresses[0]) + (addresses.length > 1 ? ` +${addresses.length - 1}` : "");
 }
+
+const stateWithAge = (row) => row.state + (row.since === null ? "" : ` for ${age(row.since)}`);
 
 const nameAndState = [
   { name: "Endpoint", value: (row) => row.key, kind: () => "name", title: (row) => row.key, link: (row) => linkTo("endpoint", { name: row.key }) },
@@ -86,7 +117,8 @@ const nameAndState = [
 const listOptions = { sortBy: 1, descending: true, searched: (row) => [row.key, row.state, row.text, row.cause ?? ""], empty: "No agent has connected." };
 
 const list = new Table($("endpoints"), "Endpoints: addresses, owners and access", [
-  ...nameAndState,
+  nameAndState[0],
+  { ...nameAndState[1], text: (row) => row.state === "offline" ? stateWithAge(row) : row.state },
   { name: "Address", text: firstAddress, kind: (row) => `name wide ${muted(!profile(row).addresses.length)}`, link: (row) => webLink(profile(row).addresses[0]) },
   { name: "Owner", text: owner, kind: () => "name" },
   { name: "Access", text: accessText, kind: (row) => `pill ${accessText(row).startsWith("protected") ? "good" : ""}` },
@@ -96,7 +128,7 @@ const list = new Table($("endpoints"), "Endpoints: addresses, owners and access"
 
 const traffic = new Table($("traffic"), "Endpoints: state and traffic at all nodes", [
   ...nameAndState,
-  { name: "Errors, 15 s", isFigure: true, value: (row) => row.share, text: (row) => percent(row.share), kind: (row) => row.share ? "bad" : "muted", title: () => "share of the requests of about the last 15 seconds" },
+  { name: "Errors, 1 min", isFigure: true, value: (row) => row.share, text: (row) => percent(row.share), kind: (row) => row.share ? "bad" : "muted", title: () => "share of the last minute's requests" },
   { name: "Cause", value: (row) => row.text, kind: () => "cause", title: (row) => row.text },
   { name: "Agents", isFigure: true, value: (row) => row.agents, text: (row) => number(row.agents), kind: (row) => muted(!row.agents) },
   { name: "Requests/s", isFigure: true, value: (row) => row.requests, text: (row) => rate(row.requests), kind: (row) => muted(!row.requests) },
@@ -233,13 +265,11 @@ $("unprotect").addEventListener("click", () => {
 /** The name, with the endpoint's state, its access and the buttons that fit. */
 function drawHeading(key, row) {
   const { explanation, rule } = guarded;
-  // Without an agent, only the server's guards are known.
-  const isGuarded = explanation?.ways?.length && explanation.ways.every((way) => way.state !== "open");
-  const access = row?.agents ? accessText(row) ?? "" : isGuarded ? "protected" : "";
+  const access = row ? accessText(row) ?? "" : serverAccessOf(explanation?.ways ?? []);
   const isProtected = access.startsWith("protected");
   setText($("endpoint-title"), key);
   $("endpoint-state").className = `badge ${row?.mark ?? ""}`;
-  setText($("endpoint-state").firstChild, !row ? "no node lists this endpoint" : row.state + (row.since === null ? "" : ` for ${age(row.since)}`));
+  setText($("endpoint-state").firstChild, !row ? "no node lists this endpoint" : stateWithAge(row));
   $("endpoint-access").className = `pill ${isProtected ? "good" : ""}`;
   $("endpoint-access").hidden = !access;
   setText($("endpoint-access").firstChild, access);

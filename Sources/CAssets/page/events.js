@@ -7,7 +7,7 @@ import { linkTo } from "./views.js";
 const MONTH = 30 * 86_400_000;
 const KEPT = 10_000;             // how long a history is shown before it is read again
 const MARKS = { offline: "bad", failing: "bad", slow: "warning", problem: "warning", online: "good", recovered: "good", solved: "good" };
-const STATES = ["online", "slow", "failing", "offline", "unwatched"];   // later ones are drawn on top
+const STATES = ["online", "unwatched", "slow", "failing", "offline"];   // later ones are drawn on top
 const NOUNS = { admin_key: "admin key" };
 const VERBS = {
   add: "added", apply: "applied", backup: "backed up", change: "changed", close: "closed", create: "created", forget: "forgotten",
@@ -50,11 +50,14 @@ function unwatchedRow({ start, end }) {
   return { id, time: start, event: "unwatched", cause: "", detail: `the gateway was down or cut off for up to ${length}` };
 }
 
+/** A node's text, with the host name after each ID in "node A" or "nodes A, B". */
+const withHosts = (text) => text.replace(/(?<=\bnode |\bnodes (?:[^\s,]+, )*)[^\s,;:]+(?![^\s,;:]| \()/g, nodeLabel);
+
 // An ID is hexadecimal, and starts with the time.
 const time = { name: "Time", value: (row) => parseInt(row.id.slice(0, 12), 16), text: (row) => moment(row.time), isRanked: true };
-const subject = { name: "Subject", text: (row) => row.subject, kind: () => "name long", link: (row) => isOfEndpoint(row) && linkTo("endpoint", { name: row.subject }) };
+const subject = { name: "Subject", text: (row) => isOfEndpoint(row) ? row.subject : nodeLabel(row.subject), kind: () => "name long", link: (row) => isOfEndpoint(row) && linkTo("endpoint", { name: row.subject }) };
 const event = { name: "Event", text: (row) => row.event, kind: (row) => `badge ${MARKS[row.event] ?? ""}` };
-const detail = { name: "Detail", text: (row) => row.event === "changed" ? sentence(row) : withMoments(row.detail), kind: () => "cause wide", title: (row) => row.cause };
+const detail = { name: "Detail", text: (row) => row.event === "changed" ? sentence(row) : withHosts(withMoments(row.detail)), kind: () => "cause wide", title: (row) => row.cause };
 
 export const eventTables = {
   events: new ApiTable($("events"), "events", "Outages, problems and changes", [time, subject, event, detail], "Nothing has happened yet."),
@@ -74,7 +77,9 @@ function periods(events, { current, watched }, now) {
   const running = current.map((one) => ({ state: one.event, start: Date.parse(one.time), end: now }));
   const within = (period, { start, end }) =>
     ({ ...period, start: Math.max(period.start, Date.parse(start)), end: Math.min(period.end, Date.parse(end)) });
-  return [...ended, ...running].flatMap((period) => watched.map((one) => within(period, one))).filter(({ start, end }) => start < end);
+  // Trouble lasts from event to event, as elsewhere on the page. But "online" holds only while a node watched.
+  const known = (period) => period.state === "online" ? watched.map((one) => within(period, one)) : [period];
+  return [...ended, ...running].flatMap(known).filter(({ start, end }) => start < end);
 }
 
 /** The time that the bar covers: from the endpoint's first event or the start of the history, but at most a month. */
@@ -110,7 +115,7 @@ function drawLegend(known, length, missingNodes) {
   // Events state their lengths in whole seconds, which leaves slivers.
   if (unknown > Math.max(2000, length / 1000)) entries.push(entry("unknown", unknown));
   if (missingNodes.length) entries.push(`no answer from ${listed(missingNodes.map(nodeLabel), 3)}`);
-  $("uptime-summary").replaceChildren(...entries);
+  $("uptime-summary").replaceChildren(element("span", {}, "In total:"), ...entries);
 }
 
 function drawBar(events, page, { from, now }) {
@@ -135,23 +140,35 @@ function clear(text) {
   setText($("uptime-summary"), text);
 }
 
-/** The endpoint in view: { key, due }. */
+/** The endpoint in view: { key, due, events, page, readAt }. */
 let shown = {};
 
+/** Between two readings, the bar's present moves on with the clock, as the other durations on the page do. */
+function drawPresentBar() {
+  const { events, page, readAt } = shown;
+  const { from, now: then } = extent(events, page);
+  const now = then + performance.now() - readAt;
+  const extend = (one) => Date.parse(one.end) === then ? { ...one, end: new Date(now).toISOString() } : one;
+  drawBar(events, { ...page, watched: page.watched.map(extend), unwatched: page.unwatched.map(extend) }, { from, now });
+}
+
 export async function drawHistory(key) {
-  if (shown.key === key && performance.now() < shown.due) return;
   if (shown.key !== key) clear("Loading…");
-  const reading = { key, due: Infinity };
+  else if (shown.page) drawPresentBar();
+  if (shown.key === key && performance.now() < shown.due) return;
+  const reading = { ...(shown.key === key && shown), key, due: Infinity };
   shown = reading;
   const page = await api("GET", `events?${new URLSearchParams({ subject: key, limit: 500 })}`).catch((error) => ({ error }));
   reading.due = performance.now() + KEPT;
   if (shown !== reading) return;
+  reading.page = null;
   if (page.error) return clear(`Can't read the events: ${page.error.reason}.`);
   // The name may also be an owner's.
   const events = page.items.filter((one) => one.subject === key);
   page.unwatched ??= [];
-  const shownTime = extent(events, page);
-  const gaps = page.unwatched.filter((one) => Date.parse(one.end) > shownTime.from);
+  const { from } = extent(events, page);
+  const gaps = page.unwatched.filter((one) => Date.parse(one.end) > from);
   eventTables.history.set([...events, ...gaps.map(unwatchedRow)]);
-  drawBar(events, page, shownTime);
+  Object.assign(reading, { events, page, readAt: performance.now() });
+  drawPresentBar();
 }

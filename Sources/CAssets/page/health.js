@@ -1,5 +1,7 @@
 // What is wrong in the cluster. The nodes judge their endpoints (Sources/Documents/Health); this file only gathers their answers.
-// Times are seconds ago by the clock of the node that noted them.
+// Times are seconds ago by the clock of the node that noted them. `start` is that node's timestamp, which the events show too.
+
+import { plural } from "./tables.js";
 
 const MARKS = { critical: "bad", warning: "warning" };
 
@@ -17,7 +19,8 @@ export function mergeFailures(lists) {
       const [last, since] = [ago(one.last), ago(one.since)];
       const newest = known && known.ago <= last ? known : { ...one, key: endpointKey(one), ago: last };
       merged.set(key, {
-        ...newest, count: one.count + (known?.count ?? 0), sinceAgo: Math.max(since, known?.sinceAgo ?? 0), nodes: [...new Set([...(known?.nodes ?? []), node])],
+        ...newest, count: one.count + (known?.count ?? 0), nodes: [...new Set([...(known?.nodes ?? []), node])],
+        sinceAgo: Math.max(since, known?.sinceAgo ?? 0), start: known?.sinceAgo > since ? known.start : one.since,
       });
     }
   }
@@ -37,7 +40,7 @@ export function mergeReports(lists) {
   const all = lists.flatMap(({ node, now, problems }) => problems.map((one) => ({
     kind: one.problem, mark: MARKS[one.severity], text: one.text, isOfEndpoint: Boolean(one.endpoint), isOwn: !one.endpoint && !one.other_node,
     subject: one.endpoint ? endpointKey(one) : one.token_tenant ?? one.other_node ?? node, since: Math.max(0, (Date.parse(now) - Date.parse(one.since)) / 1000),
-    noun: one.token_tenant ? "tenant" : "node", ...aboutCertificate(one.text),
+    start: one.since, noun: one.token_tenant ? "tenant" : "node", ...aboutCertificate(one.text),
   })));
   const seen = new Set();
   return all.sort((left, right) => right.since - left.since).filter((one) => {
@@ -55,7 +58,7 @@ export function mergeVerdicts(lists) {
       // Times and addresses differ between endpoints with one cause.
       const cause = text.replace(/waited .*? for/, "waited long for").replace(/^\d+ of \d+ agents \(.*?\): /, "");
       const ago = since ? Math.max(0, (Date.parse(now) - Date.parse(since)) / 1000) : null;
-      worst.set(endpoint, { state, mark: MARKS[severity] ?? "", rank, kind, text, cause, since: ago });
+      worst.set(endpoint, { state, mark: MARKS[severity] ?? "", rank, kind, text, cause, since: ago, start: since });
     }
   }
   return worst;
@@ -97,25 +100,24 @@ function groupByCause(problems) {
     const group = groups.get(key) ?? { noun: "endpoint", ...one, names: new Set() };
     groups.set(key, group);
     group.names.add(one.subject);
-    if (one.since > group.since) group.since = one.since;
+    if (one.since > group.since) Object.assign(group, { since: one.since, start: one.start });
   }
   return [...groups].map(([text, group]) => group.names.size === 1 ? group
     : { ...group, text, share: null, subject: `${group.names.size.toLocaleString("en")} ${group.noun}s` });
 }
 
-/** The state line: a mark and a sentence. */
+/** The state line: a mark and a sentence. Its counts add up to the rows of `problems`. */
 export function summarize(problems, rows, nodeCount) {
-  const bad = problems.filter((one) => one.mark === "bad");
-  const subjects = (list) => [...new Set(list.map((one) => one.names.size > 1 ? one : one.subject))].map((one) => one.subject ?? one);
-  if (bad.length) {
-    const names = subjects(bad);
-    return ["bad", names.length === 1 ? `Problem with ${names[0]}` : `${names.length} problems`];
-  }
   if (problems.length) {
-    const names = subjects(problems);
-    return ["warning", names.length === 1 ? `Warning about ${names[0]}` : `${names.length} warnings`];
+    const bad = problems.filter((one) => one.mark === "bad").length;
+    const mark = bad ? "bad" : "warning";
+    const subjects = new Set(problems.map((one) => one.names.size > 1 ? one : one.subject));
+    if (subjects.size === 1) return [mark, `${bad ? "Problem with" : "Warning about"} ${problems[0].subject}`];
+    const counts = [[bad, "problem"], [problems.length - bad, "warning"]].filter(([amount]) => amount);
+    return [mark, counts.map(([amount, noun]) => plural(amount, noun)).join(", ")];
   }
   const serving = rows.filter((row) => row.agents).length;
   const endpoints = serving === 1 ? "1 endpoint is up" : `${serving.toLocaleString("en")} endpoints are up`;
-  return ["good", `${serving ? endpoints : "No agents yet"}, ${nodeCount === 1 ? "1 node" : `${nodeCount} nodes`}`];
+  const none = rows.some((row) => row.state === "offline") ? "No agents" : "No agents yet";
+  return ["good", `${serving ? endpoints : none}, ${nodeCount === 1 ? "1 node" : `${nodeCount} nodes`}`];
 }
