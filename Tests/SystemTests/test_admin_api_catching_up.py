@@ -33,7 +33,20 @@ def test_a_returning_node_accepts_no_key_until_it_has_caught_up(team):
             wait_until(lambda: early.done() or was_put_off(), DEADLINE, two.server.tail, 0.05)
         finally:
             one.server.send_signal(signal.SIGCONT)
-        # The worker repeats the call until the node has caught up, or the call's time is over.
-        assert early.result() in (401, 504)
+        # The worker repeats the call until the node has caught up, or for ten seconds.
+        assert early.result() in (401, 503)
     wait_until(lambda: status(kept) == 200, DEADLINE, two.server.tail)
     assert status(revoked) == 401
+
+
+def test_a_node_that_cannot_catch_up_answers_503(team):
+    one, two = team.add(), team.add("--cluster.ready-timeout", "10m")
+    key = admin_of(one).credential
+    two.stop()
+    one.server.send_signal(signal.SIGSTOP)
+    try:
+        two.start()
+        answer = Api(admin_port(two), key).send("GET", "tenants")
+    finally:
+        one.server.send_signal(signal.SIGCONT)
+    assert answer.status == 503 and b"catching up" in answer.body, answer.body

@@ -10,6 +10,7 @@ final class AdminQuestions {
         let connection: AdminConnection
         let message: ControlMessage
         let fields: ControlFields
+        let askedAt: Instant
         /// False while it waits to be sent, or to be sent again.
         var isSent = false
     }
@@ -31,6 +32,8 @@ final class AdminQuestions {
     private static let dialMark: UInt64 = 1 << 63
     /// A new program first has to hear from the workers which devices are online.
     private static let pauseTime = Duration.milliseconds(100)
+    /// After this time, a client gets the supervisor's 503. That is before its call times out with 504, which leaves the outcome open.
+    private static let retryTime = Duration.seconds(10)
 
     init(_ loop: Loop, _ supervisor: SupervisorLink) {
         self.loop = loop
@@ -50,7 +53,7 @@ final class AdminQuestions {
         let request = next | mark
         next += 1
         let packet = packet(request)
-        asking[request] = Question(connection: connection, message: packet.message, fields: packet.fields)
+        asking[request] = Question(connection: connection, message: packet.message, fields: packet.fields, askedAt: loop.now)
         if !isSettling { send(request) }
         return request
     }
@@ -116,7 +119,8 @@ final class AdminQuestions {
         if isLast { sentCalls.remove(request) }
         guard let question = asking[request] else { return supervisor.otherReportPage(request, page, isLast) }
         // An order that gets 503 was not carried out.
-        if status == 503, isLast, !question.fields.isEmpty { return retry(request) }
+        let mayRetry = !question.fields.isEmpty && loop.now - question.askedAt < Self.retryTime
+        if status == 503, isLast, mayRetry { return retry(request) }
         if isLast { asking[request] = nil }
         question.connection.reportPage(status, page, isLast: isLast)
     }
