@@ -24,7 +24,7 @@ public enum MissedPart: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
-    public var fields: ControlFields {
+    var fields: ControlFields {
         var fields = ControlFields()
         switch self {
         case .credentials: fields.set(.missed, number: Self.credentialsNumber)

@@ -38,6 +38,11 @@ extension DisconnectOrder {
     }
 }
 
+/// A worker reports a missed part as a `pong` with the number 0, which answers no ping.
+extension MissedPart {
+    public var packet: ControlPacket { ControlPacket(.pong(0), fields) }
+}
+
 /// A relay is a `move` with a high `moves` count. Each relay counts down: from 255 to 253, or from 252 to 250 for a TLS client.
 public enum RelayMark {
     /// A client's connection stays on its worker after this many moves.

@@ -42,7 +42,7 @@ final class SupervisorLink {
     }
 
     /// Asks the supervisor to send the part again.
-    func report(missed part: MissedPart) { send(.pong(0), fields: part.fields) }
+    func report(missed part: MissedPart) { send(part.packet.message, fields: part.packet.fields) }
 
     /// The number of a tunnel, or of an endpoint's pool of data connections: they share one series.
     func newNumber() -> UInt64 {
