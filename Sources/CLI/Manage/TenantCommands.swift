@@ -166,6 +166,7 @@ enum TenantCommands {
         guard case .map = root.content else {
             throw CommandFailure("piko: \(file.name): has no keys; write {} for a tenant without settings")
         }
+        if let mistake = MissingDash.mistakes(in: root, fileName: file.name).first { throw CommandFailure("piko: \(mistake.message)") }
         return json(root)
     }
 

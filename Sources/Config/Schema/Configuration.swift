@@ -239,7 +239,8 @@ extension Configuration {
         var decoder = ConfigDecoder(schema: Self.schema, fileName: file.name, home: home)
         decoder.keepsPlaceholders = keepsPlaceholders
         try decoder.decode(root, into: &self)
-        return FileFindings(name: file.name, tolerated: decoder.tolerated, places: decoder.places)
+        let tolerated = decoder.tolerated + MissingDash.mistakes(in: root, fileName: file.name)
+        return FileFindings(name: file.name, tolerated: tolerated, places: decoder.places)
     }
 
     /// Takes the values of those flags that `settings` knows; a flag that is given again wins over itself, and a list's

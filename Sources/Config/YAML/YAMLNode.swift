@@ -47,6 +47,8 @@ public struct YAMLNode: Equatable, Sendable {
     public var position: TextPosition
     /// What environment variables had to do with the value.
     package var variable = Variable.none
+    /// Whether this is an unquoted value over several lines, whose first line is one word.
+    var continuesAfterOneWord = false
 
     /// Whether the value, or a part of it, was put in for a variable.
     package enum Variable: Equatable, Sendable {

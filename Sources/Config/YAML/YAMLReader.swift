@@ -194,6 +194,7 @@ struct YAMLReader {
         let start = cursor.position()
         let first = cursor.at
         var variable = YAMLNode.Variable.none
+        var continuesAfterOneWord = false
         let content: YAMLNode.Content
         switch cursor.byte {
         case UInt8(ascii: "["), UInt8(ascii: "{"):
@@ -218,12 +219,19 @@ struct YAMLReader {
         default:
             try count()
             content = .scalar(text: try cursor.plainValue(in: .block), isQuoted: false)
+            continuesAfterOneWord = Self.continuesAfterOneWord(cursor.bytes[first..<cursor.at])
             variable = self.variable(from: first)
             try cursor.endLine()
         }
         var node = YAMLNode(content, at: start)
         node.variable = variable
+        node.continuesAfterOneWord = continuesAfterOneWord
         return node
+    }
+
+    private static func continuesAfterOneWord(_ text: ArraySlice<UInt8>) -> Bool {
+        guard let lineEnd = text.firstIndex(of: UInt8(ascii: "\n")) else { return false }
+        return text[..<lineEnd].split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "\t") }.count == 1
     }
 
     // MARK: Environment variables

@@ -22,6 +22,16 @@ public enum TenantFile {
         _ path: String, tenant id: String, environment: [String: String]?, home: HomeFolder = HomeFolder(),
         _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
     ) throws(ConfigError) -> TenantConfig {
+        let (tenant, mistake) = try readTolerating(path, tenant: id, environment: environment, home: home, read)
+        if let mistake { throw ConfigError(mistake.message) }
+        return tenant
+    }
+
+    /// The same for a server, which goes on with a `ToleratedError`.
+    package static func readTolerating<Failure: Error>(
+        _ path: String, tenant id: String, environment: [String: String]?, home: HomeFolder,
+        _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
+    ) throws(ConfigError) -> (tenant: TenantConfig, mistake: ToleratedError?) {
         let bytes: [UInt8]
         do throws(Failure) {
             bytes = try read(path, bytesMax)
@@ -45,7 +55,7 @@ public enum TenantFile {
         if tenant.id != id { throw ConfigError("\(path): id: is \"\(tenant.id)\", but the file's name is \"\(id)\"") }
         try tenant.auth.readFiles("\(path): auth", read)
         try tenant.proxyAuth.readFiles("\(path): proxy_auth", read)
-        return tenant
+        return (tenant, MissingDash.mistakes(in: root, fileName: path).first)
     }
 
     /// The tenant that the keys describe. Reads no key files.

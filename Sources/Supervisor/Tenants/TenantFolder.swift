@@ -83,7 +83,7 @@ struct TenantFolder: @unchecked Sendable {
         let (usual, other, folder) = ("\(tenant.id).yaml", "\(tenant.id).yml", config.upstream.tenantsFolder)
         guard FileStamp(of: "\(folder)/\(other)") != nil, FileStamp(of: "\(folder)/\(usual)") != nil else { return usual }
         var files = WatchedFiles()
-        return (try? read("\(folder)/\(other)", tenant.id, nil, config, &files))?.auth == tenant.auth ? other : usual
+        return (try? read("\(folder)/\(other)", tenant.id, nil, config, &files))?.tenant.auth == tenant.auth ? other : usual
     }
 
     private static func words(in path: String) -> Set<String> {
@@ -155,9 +155,10 @@ struct TenantFolder: @unchecked Sendable {
         entry.isProxyGuarded = config.isProxyGuarded
         var files = WatchedFiles()
         do throws(ConfigError) {
-            entry.tenant = try Self.read(path, TenantFile.tenant(of: name) ?? "", environment, config, &files)
+            let (tenant, mistake) = try Self.read(path, TenantFile.tenant(of: name) ?? "", environment, config, &files)
+            entry.tenant = tenant
             entry.problem = nil
-            entry.mistake = RuleMistakes(entry.tenant?.endpoints ?? [], key: "\(path): endpoints").errors.first
+            entry.mistake = mistake ?? RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first
             entry.mistake?.key = Self.key
         } catch {
             entry.problem = error.message
@@ -171,8 +172,8 @@ struct TenantFolder: @unchecked Sendable {
     /// Reads a tenant, and throws if it can't be used by itself.
     private static func read(
         _ path: String, _ id: String, _ environment: [String: String]?, _ config: ServerConfig, _ files: inout WatchedFiles
-    ) throws(ConfigError) -> TenantConfig {
-        let tenant = try TenantFile.read(path, tenant: id, environment: environment, home: home) {
+    ) throws(ConfigError) -> (tenant: TenantConfig, mistake: ToleratedError?) {
+        let (tenant, mistake) = try TenantFile.readTolerating(path, tenant: id, environment: environment, home: home) {
             (path: String, bytesMax: Int) throws(SystemError) in try files.read(path, bytesMax: bytesMax)
         }
         for keySet in [tenant.auth, tenant.proxyAuth].compactMap(\.jwks.filePath) {
@@ -182,7 +183,7 @@ struct TenantFolder: @unchecked Sendable {
         var probe = ServerConfig()
         probe.upstream.tenants = [tenant]
         if let problem = TokenKeyring(probe).problem { throw ConfigError("\(path): \(problem)") }
-        return tenant
+        return (tenant, mistake)
     }
 
     /// The configuration with the folder's tenants. Tenants in effect come first, so that a new one can't take a name or a domain from them. A
