@@ -66,6 +66,8 @@ package enum AgentMain {
             try InspectorCommand(invocation).list()
         case .agentReplay:
             try InspectorCommand(invocation).replay()
+        case .agentReload:
+            show(try ReloadCommand.run(process: invocation.arguments[0], environment: ProgramEnvironment.variables))
         case .agentPassword:
             try PasswordCommand.run(user: invocation.arguments[0])
         case .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP:
@@ -89,7 +91,7 @@ package enum AgentMain {
     }
 
     private static func withLogin(_ invocation: Invocation) throws(ProgramError) -> Invocation {
-        if [.login, .logout, .status].contains(invocation.command) { return invocation }
+        if [.login, .logout, .status, .agentReload].contains(invocation.command) { return invocation }
         var invocation = invocation
         do throws(ConfigError) {
             if invocation.command == .connect { invocation = try ConnectCommand.forward(invocation) }

@@ -49,7 +49,6 @@ import Testing
         let plan = ReloadPlan(from: Self.config(old), to: Self.config(new))
         #expect(plan.sources == sources)
         #expect(plan.removed == removed)
-        #expect(plan.fixedKeys.isEmpty)
         #expect(plan.keptCount + plan.replacedCount + plan.addedCount == sources.count)
     }
 
@@ -72,6 +71,7 @@ import Testing
         let old = Self.config("a1")
         var new = old
         new.ioBackend = .epoll
-        #expect(ReloadPlan(from: old, to: new).fixedKeys == ["io_backend"])
+        #expect(ReloadPlan.restartKeys(from: old, to: new) == ["io_backend"])
+        #expect(ReloadPlan.restartKeys(from: new, to: new).isEmpty)
     }
 }

@@ -39,9 +39,6 @@ final class FleetAgent: SessionKeeper {
 
     /// The configuration to serve: with the device's name filled in, and with the listeners that the server has sent.
     func served(_ own: AgentConfig, _ credentials: AgentCredentials) -> (AgentConfig, AgentCredentials) {
-        if (own.device.enrolmentTokenFile, own.device.stateFolder) != (config.enrolmentTokenFile, config.stateFolder) {
-            context.logger.warn(.main, "a restart is needed to apply the changed settings") { $0.field("keys", ["enrol", "state_dir"]) }
-        }
         if enrols || own.device != config { reportEverywhere() }
         config = own.device
         var (served, credentials) = (own, credentials)

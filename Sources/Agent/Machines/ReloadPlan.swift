@@ -23,8 +23,6 @@ struct ReloadPlan: Equatable {
     var sources: [Source]
     /// Indices of old listeners that have no successor.
     var removed: [Int]
-    /// Keys that have another value, which needs a restart to take effect.
-    var fixedKeys: [String]
 
     /// `provesConnect`: whatever concerns the way to the server is tried by new tunnels, also what connections to come would have used
     /// by themselves (the token, a proxy).
@@ -56,7 +54,15 @@ struct ReloadPlan: Equatable {
 
         sources = found.map { $0 ?? .added }
         removed = isTaken.indices.filter { !isTaken[$0] }
-        fixedKeys = old.ioBackend == new.ioBackend ? [] : ["io_backend"]
+    }
+
+    /// The keys whose new values need a restart. `first` is the configuration that the process started with.
+    static func restartKeys(from first: AgentConfig, to new: AgentConfig) -> [String] {
+        var keys: [String] = []
+        if first.ioBackend != new.ioBackend { keys.append("io_backend") }
+        if first.device.enrolmentTokenFile != new.device.enrolmentTokenFile { keys.append("enrol") }
+        if first.device.stateFolder != new.device.stateFolder { keys.append("state_dir") }
+        return keys
     }
 
     private static func isEqualButLog(_ one: ListenerConfig, _ other: ListenerConfig) -> Bool {

@@ -29,6 +29,9 @@ final class AgentProgram {
     private let screen: LiveScreen?
     private let observers: Observers
     private var reading: ConfigurationSource.Reading
+    /// The configuration at the start.
+    private let firstConfig: AgentConfig
+    private var reloads = ReloadReport()
     private var trial = ConfigurationTrial<ConfigurationSource.Reading>()
     /// The end of the trial.
     private var revertTimer: CallbackTimer?
@@ -68,6 +71,7 @@ final class AgentProgram {
         let credentials: AgentCredentials
         (reading, credentials) = try Self.firstReading(source, environment)
         let config = reading.configuration.value
+        firstConfig = config
         let output: AgentOutput = LiveScreen.output(for: config, command: source.invocation.command)
         screen = LiveScreen(output)
         context = try ProgramContext(
@@ -240,7 +244,8 @@ final class AgentProgram {
         if all > listeners.count { text += " (\(connected) of \(all) tunnels)" }
         let unreachable = listeners.unreachableServices
         if !unreachable.isEmpty { text += "; no answer from the service of \(unreachable.joined(separator: ", "))" }
-        return reading.whyNotTheFile == nil ? text : "\(text); the configuration is the last good one"
+        if reading.whyNotTheFile != nil { text += "; the configuration is the last good one" }
+        return text + reloads.statusSuffix
     }
 
     private func listenersChanged() {
@@ -286,6 +291,7 @@ final class AgentProgram {
     private func signalled(_ number: Int32) {
         switch number {
         case SIGHUP:
+            if let request = context.reloadRequest { reloads.add(request) }
             if logsToTerminal && !ProgramEnvironment.isTerminal(2) {
                 // The terminal is gone, and with it whoever ran the agent in it.
                 send(.terminate)
@@ -307,8 +313,8 @@ final class AgentProgram {
             reload()
         case .startSuccessor:
             startSuccessor()
-        case .handOver(let reloads):
-            handOver(reloads: reloads)
+        case .handOver(let isReloadWanted):
+            handOver(isReloadWanted: isReloadWanted)
         case .drain:
             services.stopping(status: "draining")
             for successor in successors where event == .terminate && !isReplaced { successor.giveUp() }
@@ -320,12 +326,15 @@ final class AgentProgram {
                 $0.field("reason", refusal == .ending ? "the process is ending" : "an upgrade is under way")
             }
         }
+        guard !machine.isServing else { return }
+        for request in reloads.takeRequests() { request.answer(.ending) }
     }
 
     // MARK: Reload
 
     private func reload() {
         services.reloading()
+        reloads.began()
         do throws(ConfigError) {
             try goOver(to: try source.read(), isRevert: false)
         } catch {
@@ -348,7 +357,9 @@ final class AgentProgram {
 
     private func reloadFailed(_ reason: String) {
         context.logger.error(.main, "reload failed, nothing changed") { $0.field("err", reason) }
-        services.ready(status: "\(status); the last reload failed: \(reason)")
+        reloads.failed(reason)
+        services.ready(status: status)
+        reloads.answer()
         send(.reloadDone)
     }
 
@@ -384,12 +395,15 @@ final class AgentProgram {
         if !fixedByFlags.isEmpty {
             context.logger.warn(.main, "ignored changes to settings that flags override") { $0.field("keys", fixedByFlags) }
         }
-        if !plan.fixedKeys.isEmpty {
-            context.logger.warn(.main, "a restart is needed to apply the changed settings") { $0.field("keys", plan.fixedKeys) }
+        let restartKeys = ReloadPlan.restartKeys(from: firstConfig, to: next.configuration.value)
+        reloads.applied(restartKeys: restartKeys, isRevert: isRevert)
+        if !restartKeys.isEmpty {
+            context.logger.warn(.main, "a restart is needed to apply the changed settings") { $0.field("keys", restartKeys) }
         }
         proveIfConnected()
         scheduleRevert()
         services.ready(status: status)
+        if !isRevert { reloads.answer() }
         send(.reloadDone)
     }
 
@@ -515,7 +529,7 @@ final class AgentProgram {
         send(.successorFailed)
     }
 
-    private func handOver(reloads: Bool) {
+    private func handOver(isReloadWanted: Bool) {
         guard let successor = successors.last else { preconditionFailure("nobody to hand over to") }
         isReplaced = true
         context.logger.info(.main, "handing over") { $0.field("pid", Int(successor.pid)) }
@@ -523,7 +537,9 @@ final class AgentProgram {
         metrics.release()
         observers.close()
         successor.takeOver()
-        if reloads { successor.reload() }
+        let requests = reloads.takeRequests()
+        for request in requests { request.forward(to: successor.pid) }
+        if isReloadWanted, requests.isEmpty { successor.reload() }
         overlap = CallbackTimer(context.loop) { [unowned self] in self.drain(self.config.drainTimeout, replacedBy: successor) }
         overlap?.schedule(after: ListenerSet.overlap)
     }

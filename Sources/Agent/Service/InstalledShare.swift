@@ -54,9 +54,10 @@ struct InstalledShare {
         return text.split(separator: "\n").map { TerminalText.safe(String($0)) }.joined(separator: "\n")
     }
 
-    /// Whether the share is running, and has exactly these files.
+    /// Whether the share is running, with these settings.
     func runs(unit text: String, environment: String) -> Bool {
-        Self.text(of: unitFile) == text && Self.text(of: environmentFile) == environment && property("ActiveState") == "active"
+        guard ShareUnit.isSameShare(Self.text(of: unitFile), text) else { return false }
+        return Self.text(of: environmentFile) == environment && property("ActiveState") == "active"
     }
 
     /// Writes both files or none.

@@ -13,6 +13,14 @@ struct ShareUnit {
     /// Tells a user who can't read the environment file which variables choose the share's login. systemd ignores the key.
     static let loginKey = "X-PikoLogin"
 
+    private static let reloadKey = "ExecReload="
+
+    /// Whether two units run the same share. Up to version 0.10.0, units had another command for a reload.
+    static func isSameShare(_ one: String, _ other: String) -> Bool {
+        func lines(_ text: String) -> [Substring] { text.split(separator: "\n").filter { !$0.hasPrefix(reloadKey) } }
+        return lines(one) == lines(other)
+    }
+
     /// The variables that change where the agent finds its login and its server.
     private static let keptVariables = [
         LoginVariable.name, "XDG_CONFIG_HOME", "XDG_STATE_HOME", "SSL_CERT_FILE", "SSL_CERT_DIR",
@@ -96,7 +104,7 @@ struct ShareUnit {
             User=\(user)
             WorkingDirectory=\(Self.escaping("%", in: folder, with: "%"))/
             ExecStart=\(start)
-            ExecReload=/bin/sh -c "kill -HUP ${MAINPID}"
+            \(Self.reloadKey)\(Self.word(program)) agent reload ${MAINPID}
             EnvironmentFile=\(share.environmentFile)
             \(Self.loginKey)=\(loginVariables.map(Self.word).joined(separator: " "))
             Environment=\(ShareReport.fileVariable)=\(share.reportFile)

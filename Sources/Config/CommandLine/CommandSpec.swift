@@ -88,6 +88,7 @@ public enum Command: Equatable, Sendable {
     case agentReplay
     /// `piko agent password USER`
     case agentPassword
+    case agentReload
     /// `piko agent diagnose`
     case agentDiagnose
     /// `piko agent diagnose http ENDPOINT ADDR`

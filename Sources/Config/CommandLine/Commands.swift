@@ -58,7 +58,7 @@ public enum Commands {
             Exposes local services through a server. The agent registers endpoints at the server and forwards their traffic to the \
             services. It only makes outbound connections, and reconnects automatically. To share one service, use piko http or piko tcp.
             """,
-        subcommands: [agentStart] + longForms + [agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
+        subcommands: [agentStart] + longForms + [agentCheck, agentReload, agentDiagnose, agentRequests, agentReplay, agentPassword])
 
     /// `piko http` and its siblings do the same jobs, so the short help only names these.
     private static let longForms = [agentHTTP, agentTCP, agentTLS, agentUDP].map { $0.listed(under: .rare) }
@@ -78,6 +78,16 @@ public enum Commands {
             """,
         command: .agentCheck, flags: CommonFlags.all + [LoginCommands.profile] + AgentConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko agent check --config.path agent.yaml", "Check a file before it is used:")])
+
+    private static let agentReload = CommandSpec(
+        name: "reload", summary: "Reload a running agent, and wait for the result.",
+        details: """
+            Tells an agent to read its configuration file again, as SIGHUP does. If the agent refuses the file, it keeps its previous \
+            configuration, and the exit status is 1. If it does not answer within 10 s, the command says so and exits with 0. \
+            systemctl reload runs this command.
+            """,
+        command: .agentReload, arguments: [ArgumentSpec(name: "PID", help: "The agent's process ID.")],
+        examples: [ExampleSpec("piko agent reload 4711", "Reload the agent with this process ID:")])
 
     package static let endpointArguments = [
         ArgumentSpec(name: "ENDPOINT", help: "The endpoint's name at the server."),
