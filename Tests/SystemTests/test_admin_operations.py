@@ -1,6 +1,7 @@
 """Every entrance of a change gives the same state, the same refusal and one audit line. The page calls the admin port."""
 # ruff: noqa: F811
 
+import csv
 import json
 import signal
 import socket
@@ -196,6 +197,29 @@ def test_changes_of_keys_and_settings_have_an_audit_line(tmp_path):
             assert [line["action"] for line in lines] == [action]
     finally:
         node.stop()
+
+
+@pytest.mark.parametrize(
+    ("action", "command", "text"),
+    [
+        ("rule.set", "rules set repeated --require-token", ""),
+        ("tenant.put", "tenants put repeated -", "limits: {max_tunnels: 3}"),
+        ("user.put", "users put repeater --max-endpoints 3", ""),
+        ("settings.apply", "server apply -", "proxy: {timeout: 77s}"),
+    ],
+)
+def test_a_repeated_change_is_no_event(nodes, action, command, text):
+    def events(*causes):
+        rows = csv.DictReader(succeeds("events", "--limit", 1000, "--output", "csv", *nodes[0].control).splitlines())
+        return sum(row["detail"].startswith(causes) for row in rows)
+
+    before, drains = events(action, "node.reload"), events("node.drain")
+    for _ in range(2):
+        succeeds(*command.split(), *nodes[0].control, stdin=text)
+    succeeds("server", "reload", *nodes[0].control)
+    nodes[0].ask(command="drain", off=True)
+    wait_until(lambda: events("node.drain") > drains, DEADLINE)
+    assert events(action, "node.reload") == before + 1
 
 
 def test_changes_of_the_node_have_an_audit_line(nodes):

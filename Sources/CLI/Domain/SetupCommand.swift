@@ -30,7 +30,7 @@ enum SetupCommand {
             output.say("The service already runs with these settings.\n")
             // The operator may have replaced a key's file, or mended DNS or a firewall.
             isChanged = try !ControlCommand.answer("reload", service, within: ControlCommand.changeTimeMax).items("changed").isEmpty
-            _ = try? ControlCommand.answer("certificates", service, [JSONMember("retry", .bool(true))])
+            retryFailedOrders(service)
         } else {
             let former = PackagedService.installedConfig() ?? config
             output.say(try packaged.uninterrupted { () throws(CommandFailure) in try packaged.configure(invocation) })
@@ -45,6 +45,13 @@ enum SetupCommand {
             lines = "Set up your reverse proxy and its certificate (docs/gateways.md). Then invite a user:\n  piko users invite NAME\n"
         }
         return output.result(lines, changed: isChanged, JSONValue(fields: ["missing": JSONValue(strings: missing)]))
+    }
+
+    /// A retry is an audit event, so it is not asked for without a reason.
+    private static func retryFailedOrders(_ service: ServerConfig) {
+        let certificates = (try? ControlCommand.answer("certificates", service))?.items("certificates") ?? []
+        guard certificates.contains(where: { $0.text("state") == "ordering" || !$0.text("last_error").isEmpty }) else { return }
+        _ = try? ControlCommand.answer("certificates", service, [JSONMember("retry", .bool(true))])
     }
 
     /// The outcome, and what to do next.

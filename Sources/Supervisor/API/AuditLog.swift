@@ -18,6 +18,8 @@ struct AuditEntry: Equatable {
     var suspends: Bool?
     /// If set, the event belongs to this tenant and not to the object.
     var tenant = ""
+    /// False if the call has left everything as it was. It then has a log line, but no event.
+    var isChange = true
 
     /// The detail in pieces that the log does not cut.
     var pieces: [String] {
@@ -60,7 +62,7 @@ struct AuditLog {
 
     /// A log line has a limit, so a long detail goes on in further lines.
     func note(_ entry: AuditEntry, by caller: Caller) {
-        keep(entry, caller)
+        if entry.isChange { keep(entry, caller) }
         for (index, piece) in entry.pieces.enumerated() {
             log.info(.admin, index == 0 ? "audit" : "audit continued") {
                 $0.field("action", entry.action)

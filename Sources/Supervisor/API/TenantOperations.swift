@@ -283,7 +283,8 @@ struct TenantOperations: OperationSource {
             if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
             return reporter.compare(before, with: before.map.with(result)) { call.reply(answer().reporting($0, of: mode)) }
         }
-        let entry = AuditEntry(detail: changed.joined(separator: " "), fields: changed, suspends: suspends)
+        let entry = AuditEntry(
+            detail: changed.joined(separator: " "), fields: changed, suspends: suspends, isChange: isChanged || !changed.isEmpty)
         // A full disk must not refuse a suspension.
         let isUrgent = suspends == true && !isNew && (settings == nil || records.refusal == nil)
         records.write(plan.changes, isBestEffort: isUrgent) { outcome in

@@ -96,6 +96,7 @@ struct RuleOperations: OperationSource {
         if mode == .dryRun { return reporter.compare(before, with: after) { [answer] in call.reply(answer.reporting($0, of: mode)) } }
         var entry = AuditEntry(values: request.json)
         entry.object = added.rule.match
+        entry.isChange = answer.receipt.isChanged == true
         records.write(changes, isBestEffort: true) { [answer, entry] outcome in
             reporter.compare(before, with: after) { report in
                 call.reply(answer.reporting(report, of: mode), isNew: former.isEmpty, audit: entry, after: outcome)

@@ -25,8 +25,10 @@ struct NodeOperations: OperationSource {
     }
 
     private func reload(_ call: Call<ReloadRequest, JSONValue>) {
-        reloader.reload(call.input.wantsNewWorkers == true ? .wanted : .ifNeeded) { outcome in
-            call.reply(outcome.json, audit: outcome.failure == nil ? AuditEntry(fields: outcome.changed) : nil)
+        let wantsNewWorkers = call.input.wantsNewWorkers == true
+        reloader.reload(wantsNewWorkers ? .wanted : .ifNeeded) { outcome in
+            let entry = AuditEntry(fields: outcome.changed, isChange: wantsNewWorkers || !outcome.changed.isEmpty)
+            call.reply(outcome.json, audit: outcome.failure == nil ? entry : nil)
         }
     }
 

@@ -180,7 +180,9 @@ struct ApplyOperations: OperationSource {
     }
 
     private func report(_ plan: Plan, _ outcome: WriteOutcome, _ turn: SettingsEditor.Turn) {
-        parts.audit.note(action: "settings.apply", object: plan.answer.changed.joined(separator: " "))
+        var entry = AuditEntry(action: "settings.apply", object: plan.answer.changed.joined(separator: " "))
+        entry.isChange = !plan.answer.changed.isEmpty || !plan.answer.unguarded.isEmpty
+        parts.audit.note(entry, by: .controlSocket)
         turn.end()
         let after = reporter.current
         ask(outcome.confirmed, SharedSettings.outcomeCall, []) { answers in
