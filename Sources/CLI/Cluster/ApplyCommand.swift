@@ -16,7 +16,8 @@ enum ApplyCommand {
         details: """
             Each key in FILE replaces that shared setting, and null removes it. Files that the keys name are sent along. Nothing \
             changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it. At a terminal, it \
-            asks before an endpoint loses a guard. If standard error is redirected there, it fails instead.
+            asks before an endpoint loses a guard. If standard input is a terminal but standard error is not, nobody would see the \
+            question, so such a change needs --yes.
             """,
         command: .serverApply,
         arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file, or - for standard input.")],
