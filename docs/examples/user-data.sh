@@ -7,6 +7,8 @@ umask 077
 # A failed download must fail the boot. Otherwise this machine would start without the cluster's rules.
 fetch piko.backup >/root/piko.backup
 set -- --cluster.join nodes.internal --cluster.ready-timeout 1m --cluster.abort-if-join-fails --admin.bind-addr :8002 --shutdown-delay 10s
+# For the PROXY protocol, name the balancer's addresses here. Keep the last flag only if its health checks have the header too, as on AWS.
+# set -- "$@" --trusted-proxies 10.0.0.0/24 --proxy.proxy-protocol --admin.proxy-protocol
 if [ -s /root/piko.backup ]; then
     piko server restore /root/piko.backup "$@"
 else
@@ -29,8 +31,9 @@ done
 SCRIPT
 chmod 700 /usr/local/sbin/piko-remove-gone
 
+# Without a mail server, cron would discard their errors.
 cat >/etc/cron.d/piko <<'CRON'
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
-*/5 * * * * root piko-remove-gone >/dev/null
-*/5 * * * * root piko server backup /root/piko.backup >/dev/null && store piko.backup </root/piko.backup
+*/5 * * * * root systemd-cat -t piko-remove-gone piko-remove-gone
+*/5 * * * * root systemd-cat -t piko-backup sh -c 'piko server backup /root/piko.backup && store piko.backup </root/piko.backup'
 CRON

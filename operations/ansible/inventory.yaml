@@ -1,4 +1,4 @@
-# A sample inventory. roles/*/defaults/main.yaml describe all variables.
+# A sample inventory. roles/*/meta/argument_specs.yml describe all variables.
 all:
   vars:
     ansible_user: root
@@ -15,7 +15,7 @@ piko_servers:
     piko_server_flags: [--acme.accept-terms]
     piko_server_settings:
       fleet:
-        key: ["{{ lookup('file', inventory_dir ~ '/fleet.key') }}"]
+        key: ["{{ lookup('file', inventory_dir ~ '/.fleet.key') }}"]
     piko_server_rules:
       pump-*: {require_token: true, without_tenant: true}
     piko_server_tenants:

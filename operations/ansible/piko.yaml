@@ -2,6 +2,45 @@
 #
 #   ansible-playbook -i inventory.yaml piko.yaml
 
+# Ansible ignores a mistyped variable or group, and a device would then start without its rule.
+- name: Inventory
+  hosts: all
+  gather_facts: false
+  any_errors_fatal: true
+  vars:
+    cluster_maps: [piko_server_rules, piko_server_settings, piko_server_tenants, piko_server_users]
+    known_maps: "{{ cluster_maps + ['piko_agent_settings'] }}"
+  tasks:
+    # Only a task's result has the key "changed". An earlier play may have registered one.
+    - name: Refuse unknown variables
+      ansible.builtin.assert:
+        that: unknown | trim == ''
+        fail_msg: >-
+          The roles don't read these variables: {{ unknown.split() | unique | join(', ') }}.
+          Rename each to one of {{ known_maps | join(', ') }}, or give it another prefix.
+        quiet: true
+      vars:
+        unknown: >-
+          {% for variables in groups.all | map('extract', hostvars) %}
+          {% for name in variables | select('match', 'piko_(server|agent)_') | reject('in', known_maps) %}
+          {{ name if variables[name] is mapping and 'changed' not in variables[name] else '' }}
+          {% endfor %}
+          {% endfor %}
+      run_once: true  # noqa: run-once[task]
+
+    - name: Refuse variables that no server has
+      ansible.builtin.assert:
+        that: holders | length == 0 or holders | intersect(groups.piko_servers | default([])) | length > 0
+        fail_msg: >-
+          {{ holders | first | default('') }} has {{ item }}, but no host in the group piko_servers does, so it would have no effect.
+          Check the group's name, and set the variable there.
+        quiet: true
+      vars:
+        holders: >-
+          {{ groups.all | map('extract', hostvars) | selectattr(item, 'defined') | selectattr(item) | map(attribute='inventory_hostname') | list }}
+      loop: "{{ cluster_maps }}"
+      run_once: true  # noqa: run-once[task]
+
 # The servers come first, so that a rule is in force before the device that it protects connects.
 - name: Servers
   hosts: piko_servers

@@ -1,10 +1,10 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154,SC2016
 # The parts of script/check ansible that run the playbook with its sample inventory. The servers are machines 1 to 4, and the device is 9.
 
 folder=$work/release/ansible
 flags=(--acme.accept-terms --acme.directory https://10.77.0.100:14000/dir)
 
-# Four new machines, and a release folder with the unpacked playbook.
+# prepare_playbook [INVENTORY]: four new machines, and a release folder with the unpacked playbook.
 prepare_playbook() {
     local n
     destroy "${!first_process[@]}"
@@ -12,10 +12,13 @@ prepare_playbook() {
     rm -rf "$work/release"
     cp -al "$work/packages" "$work/release"
     tar -czf "$work/release/piko-ansible-0.tar.gz" -C operations ansible
-    (cd "$work/release" && tar -xzf piko-ansible-*.tar.gz && cd ansible && (umask 077; openssl rand -base64 32 >fleet.key))
+    (cd "$work/release" && tar -xzf piko-ansible-*.tar.gz && cd ansible && (umask 077; openssl rand -base64 32 >.fleet.key))
+    # An inventory of an earlier release replaces the sample.
+    [ -z "${1:-}" ] || { cp "$1" "$folder/inventory.yaml"; cp "$folder/.fleet.key" "$folder/fleet.key"; }
     edit "s|\[--acme.accept-terms\]|[$(IFS=,; echo "${flags[*]}")]|"
     for n in 1 2 3 4; do printf 'Host gateway-%s.example.com\nHostName 10.77.0.%s\n' "$n" "$n"; done >"$work/ssh_config"
-    printf '%s\n' 'Host pump-1.example.com' 'HostName 10.77.0.9' 'Host *' "IdentityFile $work/id" 'StrictHostKeyChecking no' \
+    printf '%s\n' 'Host pump-1.example.com' 'HostName 10.77.0.9' 'Host wiki-1.example.com' 'HostName 10.77.0.8' \
+        'Host *' "IdentityFile $work/id" 'StrictHostKeyChecking no' \
         'UserKnownHostsFile /dev/null' 'LogLevel error' >>"$work/ssh_config"
     publish "$domain" 1 2 3
     background service nsenter --target "${first_process[9]}" --net "$PIKO_BIN/piko-demo-service" --listen 127.0.0.1:3000
@@ -24,12 +27,15 @@ prepare_playbook() {
 
 edit() { sed -i "$1" "$folder/inventory.yaml"; }
 
+# add_setting LINE: one more shared setting.
+add_setting() { edit "s|^      fleet:|      $1\n&|"; }
+
 # The guide's command. All its output is also kept in ansible.log.
 play() {
     local status=0 socket
     "${outside[@]}" env -C "$folder" ANSIBLE_SSH_ARGS="-F $work/ssh_config -o ControlMaster=auto -o ControlPersist=60s" \
         ANSIBLE_SSH_CONTROL_PATH_DIR="$work/ssh" ANSIBLE_PYTHON_INTERPRETER=/usr/bin/python3 \
-        ansible-playbook -i inventory.yaml piko.yaml "$@" </dev/null 2>&1 | tee -a "$work/ansible.log" || status=$?
+        ansible-playbook -i inventory.yaml "${playbook:-piko.yaml}" "$@" </dev/null 2>&1 | tee -a "$work/ansible.log" || status=$?
     for socket in "$work"/ssh/*; do ssh -F /dev/null -S "$socket" -O exit machine 2>/dev/null || true; done
     return "$status"
 }
@@ -70,13 +76,15 @@ state() {
     cat "$folder"/invites/*
 }
 
+changed_events() { on 1 piko events --limit 1000 --output csv | grep ,changed, | sort; }
+
 same_state() { diff "$work/state" <(state); }
 
 # No log of Ansible or of a machine has a secret.
 keeps_secrets() {
     local n
     {
-        cat "$folder/fleet.key" "${disk[9]}/etc/piko/enrol.token" "${disk[1]}/etc/piko/agent.token"
+        cat "$folder/.fleet.key" "${disk[9]}/etc/piko/enrol.token" "${disk[1]}/etc/piko/agent.token"
         sed 's/.*--token \([^~ ]*\).*/\1/' "$folder"/invites/*
     } >"$work/secrets"
     for n in 1 2 3 9; do on "$n" journalctl --output cat --all; done | cat - "$work/ansible.log" >"$work/logged"
@@ -90,6 +98,7 @@ build_cluster() {
 }
 
 build() {
+    local events
     prepare_playbook
     check '--check on empty machines' play --check
     changed_only gateway-1 gateway-2 gateway-3 pump-1
@@ -100,8 +109,10 @@ build() {
     check 'she logs in with it' on 3 sh -c "$(cat "$folder/invites/ada.txt")"
 
     state >"$work/state"
+    events=$(changed_events)
     check 'a second run' play
     changed_only
+    check 'it has written no event of a change' diff <(echo "$events") <(changed_events)
     check 'nothing has restarted, and there is no new credential' same_state
 
     # A customer's agent shares a machine with a node.
@@ -120,7 +131,7 @@ build() {
     check 'it names all five changes of the cluster' test "$(grep -A1 '^TASK.*Run piko' <<<"$said" | grep -c ^changed)" = 5
     check 'and makes none' same_state
     check 'a run makes them' play --limit gateway-1.example.com -vvv --diff
-    check 'it sets rules before it replaces settings' grep -q 'rules set' <(grep -m 1 '^TASK.*Run piko' <<<"$said")
+    check 'it sets rules before it replaces settings' grep -q 'rules set' <(grep '^TASK.*Run piko' <<<"$said" | grep -vm 1 'as a trial')
     check 'a rule has got its new provider' grep -q ada-shop <(on 2 piko rules list)
     check 'bob has his note' grep -qF "Bob's \$HOME" <(on 2 piko users show bob)
     check "the customer's agent is online" grep -q acme <(on 2 piko tenants list --state online)
@@ -178,29 +189,31 @@ repair() {
     check_stranger
 }
 
-# Packages of 0.9.0, in $work/earlier/packages.
+# Packages of 0.10.0, in $work/earlier/packages.
 build_earlier_packages() {
-    local python=(env PYTHONPATH=Tests/SystemTests .build/ansible/bin/python -B) commit programs
-    commit=$("${python[@]}" -c 'from support import releases; print(releases.VERSION_0_9_0)')
+    local python=(env PYTHONPATH=Tests/SystemTests "$tools/bin/python" -B) commit programs
+    commit=$("${python[@]}" -c 'from support import releases; print(releases.VERSION_0_10_0)')
     programs=$("${python[@]}" -m support.releases "$commit")
     add_runtime "$programs"
     mkdir "$work/earlier"
     git archive "$commit" | tar -x -C "$work/earlier"
-    check 'the packages of 0.9.0 are built' "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs"
+    # This version sorts before a snapshot that still has the number 0.10.0.
+    check 'the packages of 0.10.0 are built' \
+        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version 0.10.0~0-1
 }
 
 # As the guides for a cluster and a fleet did it.
 build_earlier_cluster() {
     local n
     for n in 1 2 3 9; do cp "$work"/earlier/packages/piko-{server,agent}_* "${disk[$n]}/root"; done
-    for n in 1 2 3; do check "node $n has 0.9.0" on "$n" sh -c 'dpkg --install /root/*.deb'; done
+    for n in 1 2 3; do check "node $n has 0.10.0" on "$n" sh -c 'dpkg --install /root/*.deb'; done
     check 'the first serves' on 1 piko server setup --domain "$domain" "${flags[@]}"
     for n in 2 3; do check "node $n joins" on "$n" sh -c "$(on 1 piko server invite-node 2>/dev/null) ${flags[*]}"; done
     check 'it has a rule' on 1 piko rules add 'pump-*' --require-token --without-tenant
     cp "$folder/fleet.key" "${disk[1]}/root"
     check 'and a fleet' on 1 piko server apply - <<<'fleet: {key_file: [/root/fleet.key]}'
     edit 's/^      fleet:/&\n        key_file: null/'
-    check 'the device has 0.9.0' on 9 sh -c 'dpkg --install /root/piko-agent_*.deb'
+    check 'the device has 0.10.0' on 9 sh -c 'dpkg --install /root/piko-agent_*.deb'
     on 1 piko fleet key --prefix pump | on 9 install -g piko-agent -m 0640 /dev/stdin /etc/piko/enrol.token
     printf '%s\n' "connect: {url: 'https://$domain'}" 'enrol: {token_file: /etc/piko/enrol.token}' 'state_dir: /var/lib/piko-agent' \
         'listeners: [{endpoint_id: "{device}", addr: 3000}]' >"${disk[9]}/etc/piko/agent.yaml"
@@ -216,32 +229,69 @@ load() {
     done
 }
 
+# start_load N…: steady requests for the device at these nodes.
+start_load() {
+    local n
+    rm -f "$work/loaded-enough"
+    loaders=()
+    for n; do background "load$n" load "$n"; loaders+=("$!"); done
+}
+
+check_load() {
+    local pid
+    touch "$work/loaded-enough"
+    for pid in "${loaders[@]}"; do wait "$pid" || fail 'a request was lost'; done
+    ok "none of $(cat "$work"/load?.log | grep -c Hello) requests was lost"
+}
+
+# is_upgraded N: whether the node runs the program of this build's package.
+is_upgraded() {
+    on "$1" dpkg-query --show piko-server | grep -qvF 0.10.0~0-1 &&
+        on "$1" sh -c '[ "/proc/$(systemctl show --property MainPID --value piko-server)/exe" -ef /usr/lib/piko/piko-supervisor ]'
+}
+
+# The agents of 0.10.0 give no verdict on a reload.
+run_earlier_release() {
+    local earlier=(--extra-vars "piko_release=$work/earlier/packages" --limit "gateway-1.example.com,pump-1.example.com")
+    cp "$folder/inventory.yaml" "$work/inventory.yaml"
+    check 'a run with the release folder of 0.10.0' play "${earlier[@]}"
+    cp "${disk[9]}/etc/piko/agent.yaml" "$work/agent.yaml"
+    on 9 sh -c 'umask 077; piko-agent agent password ada >/root/visitors.txt 2>/dev/null'
+    edit 's|addr: 3000|&, basic_auth_file: /root/visitors.txt|'
+    refused 'it fails if that agent refuses its file' visitors.txt play "${earlier[@]}"
+    check 'the former file is back' cmp "${disk[9]}/etc/piko/agent.yaml" "$work/agent.yaml"
+    cp "$work/inventory.yaml" "$folder/inventory.yaml"
+}
+
 versions() { on 1 piko nodes list --output csv | tail -n +2 | cut -d, -f2,6 | sort | sed 's/.*,//; s/+.*//' | xargs; }
 has_versions() { versions | grep -Fx "$*"; }
 
 upgrade() {
-    local n loaders=() before version
+    local n before version
     version=$(script/release --version)
     build_earlier_packages
-    prepare_playbook
+    prepare_playbook "$work/earlier/operations/ansible/inventory.yaml"
     build_earlier_cluster
+    run_earlier_release
     before=$(processes 1 2 3 9)
-    for n in 1 2 3; do background "load$n" load "$n"; loaders+=("$!"); done
+    start_load 1 2 3
 
     cp -p "${disk[2]}/etc/piko/server.yaml" "$work/server.yaml"
     echo 'mistyped: true' >>"${disk[2]}/etc/piko/server.yaml"
     refused 'the run stops at a node that refuses the upgrade, and says why' mistyped play
-    eventually 'only the first node has the new version' has_versions "$version" 0.9.0 0.9.0
-    check 'the later machines are untouched' test "$(on 3 piko --version) $(on 9 piko-agent --version)" = 'piko version 0.9.0 piko version 0.9.0'
+    eventually 'only the first node has the new version' has_versions "$version" 0.10.0 0.10.0
+    check 'it runs the new program' is_upgraded 1
+    check 'the later machines are untouched' test "$(for n in 3 9; do on "$n" dpkg-query --show piko-agent; done | grep -cF 0.10.0~0-1)" = 2
 
     cp -p "$work/server.yaml" "${disk[2]}/etc/piko/server.yaml"
+    add_setting 'proxy: {timeout: 77s}'
     check 'the same command finishes the upgrade' play
+    check 'and applies a new setting' grep -q 'timeout: 1m17s' <(on 3 piko server check)
     eventually 'all nodes have the new version' has_versions "$version" "$version" "$version"
+    for n in 2 3; do check "node $n runs the new program" is_upgraded "$n"; done
     check 'so has the device' grep -F "$version" <(on 9 piko-agent --version)
     check 'no service has restarted' test "$before" = "$(processes 1 2 3 9)"
-    touch "$work/loaded-enough"
-    for n in "${loaders[@]}"; do wait "$n" || fail 'a request was lost'; done
-    ok "none of $(cat "$work"/load?.log | grep -c Hello) requests was lost"
+    check_load
 
     check 'an older release folder' play --extra-vars "piko_release=$work/earlier/packages"
     changed_only

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154
-# The part of script/check ansible that boots machines with docs/examples/user-data.sh, unchanged.
+# The part of script/check ansible that boots machines with docs/examples/user-data.sh.
 
 # The script names no CA, so this network's DNS gives the default CA's name to the switch. There, a copy of Pebble's directory leads to Pebble.
 stand_in_for_default_ca() {
@@ -14,6 +14,7 @@ stand_in_for_default_ca() {
 }
 
 # launch N…: the group starts these machines together. Each sees the bucket's objects as hard links.
+# With script_edit, the script has the flags for a balancer that sends the PROXY header.
 launch() {
     local n boots=()
     create "$@"
@@ -28,14 +29,14 @@ launch() {
             install /dev/stdin "${disk[$n]}/usr/local/bin/fetch" <<<$'#!/bin/sh\nflock "/bucket/$1" cat "/bucket/$1"'
             install /dev/stdin "${disk[$n]}/usr/local/bin/store" <<<$'#!/bin/sh\nflock "/bucket/$1" dd status=none "of=/bucket/$1"'
         }
-        cp docs/examples/user-data.sh "${disk[$n]}/root/user-data"
+        sed "${script_edit:-}" docs/examples/user-data.sh | install /dev/stdin "${disk[$n]}/root/user-data"
     done
     for n; do
         background "user-data-$n" on "$n" env PATH=/usr/local/bin:/usr/sbin:/usr/bin /root/user-data
         boots+=("$!")
     done
     for n in "${boots[@]}"; do wait "$n" || fail 'the user data has failed'; done
-    for n; do eventually "machine $n is ready" "${curl[@]}" --fail "http://10.77.0.$n:8002/ready"; done
+    for n; do eventually "machine $n is ready" "${curl[@]}" --fail ${script_edit:+--haproxy-protocol} "http://10.77.0.$n:8002/ready"; done
 }
 
 # run_cron N…: runs their jobs now, as cron would.
@@ -110,6 +111,24 @@ user_data() {
     run_cron 31
     eventually 'the old members are removed' lists 32 'active active active'
     has_kept_state 31 32 33
+    failing_backups 31
+
+    destroy 31 32 33
+    script_edit='s|^# \(set -- .*\) 10.0.0.0/24|\1 10.77.0.100|' launch 41
+    eventually 'it takes the PROXY header from the balancer' answers 401 41 "ada.$domain" --haproxy-protocol
+}
+
+logged() { on "$1" journalctl --identifier piko-backup --output cat | grep -F "$2"; }
+
+failing_backups() {
+    local job
+    job=$(sed -n 's/^.* root \(.*piko-backup.*\)/\1/p' "${disk[$1]}/etc/cron.d/piko")
+    install /dev/stdin "${disk[$1]}/usr/local/bin/store" <<<$'#!/bin/sh\necho upload refused >&2; exit 1'
+    refused 'the bucket refuses a backup' '' on "$1" env PATH=/usr/local/bin:/usr/bin sh -c "$job"
+    eventually 'the journal says so' logged "$1" 'upload refused'
+    on "$1" sh -c 'rm /root/piko.backup; mkdir /root/piko.backup'
+    refused 'the backup itself fails' '' on "$1" env PATH=/usr/local/bin:/usr/bin sh -c "$job"
+    eventually 'the journal says so too' logged "$1" 'Is a directory'
 }
 
 has_three_active() { [ "$(on "$1" piko nodes list --state active --output csv | grep -c ,active,)" = 3 ]; }

@@ -26,50 +26,67 @@
       ansible.builtin.include_tasks: enrol.yaml
       when: piko_agent_fleet is truthy and not piko_agent_stored.stat.exists and not ansible_check_mode
 
-    - name: Store the token
+    - name: Check the token
+      ansible.builtin.include_tasks: token.yaml
+      when: piko_agent_token is truthy
+
+    - name: Compare the files
       ansible.builtin.copy:
-        content: "{{ token }}\n"
-        dest: "{{ piko_agent_token_file }}"
+        content: "{{ piko_agent_contents[item] }}"
+        dest: "{{ item }}"
         owner: root
         group: piko-agent
         mode: "0640"
-      vars:
-        token: "{{ piko_agent_token or piko_agent_enrolment_token or piko_agent_made.stdout | default('') }}"
-      when: token != ''
+      loop: "{{ piko_agent_files }}"
+      check_mode: true
       no_log: true
-      notify: Reload the agent
+      register: piko_agent_compared
 
-    - name: Write the configuration
+    - name: Say that an enrolment token is untried
+      ansible.builtin.debug:
+        msg: This run cannot try piko_agent_enrolment_token. A device that has already enrolled may not use it until later.
+      when: piko_agent_enrolment_token is truthy and piko_agent_token_file in piko_agent_changed_files
+
+    # The agent's own files change only in the next task, so that an interrupted run leaves none that it has not accepted.
+    - name: Send the changed files
       ansible.builtin.copy:
-        content: "# Written by Ansible.\n{{ piko_agent_config | to_json | from_json | to_nice_yaml(indent=2) }}"
-        dest: /etc/piko/agent.yaml
+        content: "{{ piko_agent_contents[item] }}"
+        dest: "{{ item }}.new"
         owner: root
         group: piko-agent
         mode: "0640"
-        validate: piko-agent agent check --config.path %s
-      # Listeners may have passwords.
-      diff: false
-      notify: Reload the agent
+      loop: "{{ piko_agent_changed_files }}"
+      when: not ansible_check_mode
+      no_log: true
 
-    - name: Start the service
+    # It reloads even without a change, because the agent may not have loaded its file. Open streams survive that.
+    - name: Put the files in force
+      ansible.builtin.script:
+        cmd: activate.sh {{ piko_agent_changed_files | join(' ') }}
+        executable: /bin/sh
+      when: not ansible_check_mode
+      register: piko_agent_activation
+      changed_when: piko_agent_changed_files | length > 0 or 'Started' in piko_agent_activation.stdout
+
+    - name: Enable the service
       ansible.builtin.systemd:
         name: piko-agent
         state: started
         enabled: true
-      register: piko_agent_service
 
-- name: Reload the agent now
-  ansible.builtin.meta: flush_handlers
-
-# apt succeeds even if the old agent keeps running.
-- name: Wait until the installed version has connected all listeners
+# apt succeeds even if the old agent keeps running. With reload.revert_after, the agent may go back to its former configuration.
+- name: Wait until the installed version has connected all listeners  # noqa: risky-shell-pipe
   ansible.builtin.shell: |
     show() { systemctl show --property "$1" --value piko-agent; }
     status=$(show StatusText)
+    case $status in
+        *'the last reload failed'* | *'the last good one'*) echo "The agent does not use its file: $status; see journalctl -u piko-agent"; exit 2 ;;
+    esac
     expr "$status" : '\([0-9]*\) of \1 listeners connected' >/dev/null || { echo "$status; see journalctl -u piko-agent"; exit 1; }
     [ "/proc/$(show MainPID)/exe" -ef /usr/lib/piko/piko-agent ] || { echo 'The old version runs; see journalctl -u piko-agent'; exit 1; }
   register: piko_agent_status
   changed_when: false
-  until: piko_agent_status.rc == 0
+  until: piko_agent_status.rc != 1
   retries: 45
   delay: 2
+  when: not ansible_check_mode

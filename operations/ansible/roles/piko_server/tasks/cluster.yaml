@@ -1,3 +1,20 @@
+- name: Try the fleet's settings
+  ansible.builtin.include_tasks: put.yaml
+  vars:
+    piko_server_command: server apply --yes
+    piko_server_file: {fleet: "{{ piko_server_settings.fleet }}"}
+    piko_server_is_trial: true
+  when: "'fleet' in piko_server_settings"
+
+- name: Refuse to remove a fleet key
+  ansible.builtin.assert:
+    that: "'without the removed key' not in piko_server_put.stderr"
+    fail_msg: >-
+      The inventory lacks a fleet key that the cluster has, so this run could lock out devices. Get the cluster's key file from whoever
+      has it. To end a rotation, remove the old key with piko server apply (docs/edge.md).
+    quiet: true
+  when: "'fleet' in piko_server_settings"
+
 # Rules come first, so that a guard can move from the settings to a rule without a gap. A rule with a login may still lack its provider.
 # The loops name only keys, because Ansible logs each item.
 - name: Set the rules

@@ -7,13 +7,15 @@
   loop: "{{ groups.piko_servers }}"
   delegate_to: "{{ item }}"
   ignore_unreachable: true
+  # A server without python3 counts as silent too.
+  ignore_errors: true
   # With run_once, a server that does not answer would end the play.
   when: inventory_hostname == piko_server_asker
   register: piko_server_survey
 
 - name: Share the answers
   ansible.builtin.set_fact:
-    piko_server_answers: "{{ hostvars[piko_server_asker].piko_server_survey.results | selectattr('stat', 'defined') | list }}"
+    piko_server_results: "{{ hostvars[piko_server_asker].piko_server_survey.results }}"
 
 - name: Refuse members of different clusters
   ansible.builtin.assert:

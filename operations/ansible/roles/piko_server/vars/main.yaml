@@ -1,7 +1,12 @@
 piko_server_asker: "{{ ansible_play_hosts[0] }}"
 
 # What follows from the answers to tasks/survey.yaml.
+piko_server_answers: "{{ piko_server_results | selectattr('stat', 'defined') | list }}"
 piko_server_silent: "{{ groups.piko_servers | reject('in', piko_server_answers | map(attribute='item') | list) | list }}"
+piko_server_errors: >-
+  {% for result in piko_server_results if result.stat is not defined -%}
+  {{ result.item }}: {{ result.module_stdout | default('') | trim }} {{ result.module_stderr | default('') | trim }} {{ result.msg | default('') }}
+  {% endfor %}
 piko_server_states: "{{ piko_server_answers | selectattr('stat.exists') | list }}"
 piko_server_members: "{{ piko_server_states | map(attribute='item') | list }}"
 piko_server_clusters: "{{ piko_server_states | groupby('stat.checksum') | map('last') | map('map', attribute='item') | map('list') | list }}"
@@ -20,3 +25,6 @@ piko_server_rule_defaults: {without_tenant: false}
 piko_server_login_rules: >-
   {{ (piko_server_rules | dict2items | selectattr('value.allow_email', 'defined') | map(attribute='key') | list
       + piko_server_rules | dict2items | selectattr('value.allow_domain', 'defined') | map(attribute='key') | list) | unique | list }}
+
+# An include of tasks/put.yaml may override it.
+piko_server_is_trial: false
