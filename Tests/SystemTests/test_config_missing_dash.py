@@ -11,7 +11,7 @@ from support.users import team  # noqa: F401
 KEY, OLD, NEW = (hashlib.sha256(seed).hexdigest() for seed in (b"key", b"old", b"new"))
 FLEET = f"fleet:\n  key:\n    - {OLD}\n      {NEW}\n"
 GOSSIP = f"cluster:\n  gossip:\n    secret_keys:\n      - {OLD}\n        {NEW}\n"
-TENANT = f"auth:\n  hmac_secret_key: {KEY}\n  extra_hmac_secret_keys:\n    - {OLD}\n      {NEW}\n"
+TENANT = f"public: true\nauth:\n  hmac_secret_key: {KEY}\n  extra_hmac_secret_keys:\n    - {OLD}\n      {NEW}\n"
 
 
 def assert_refused(done):
