@@ -87,6 +87,10 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
 
     case overloaded = 50
 
+    // Only in an agent's own log. Nodes of 0.10.0 don't know it.
+
+    case tunnelLost = 51
+
     /// How many causes there is room for in shared memory.
     public static let countMax = 99
 
@@ -144,6 +148,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .webhookSignature: "webhook_signature"
         case .loopDetected: "loop_detected"
         case .overloaded: "overloaded"
+        case .tunnelLost: "tunnel_lost"
         }
     }
 
@@ -180,7 +185,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .tokenEndpoint: "the token doesn't permit this endpoint"
         case .tokenRevoked: "the token is revoked"
         case .tunnelLimit: "the limit of agents or endpoints is reached (max_tunnels, max_endpoints)"
-        case .draining: "the node is draining"
+        case .draining: "the node or agent is draining, or its grace period has ended"
         case .disconnected: "an operator ended the connection"
         case .byteLimit: "the limit of bytes per second is reached"
         case .workerFailed: "the server's worker that had the request crashed or froze"
@@ -200,6 +205,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .webhookSignature: "the webhook's signature is missing, wrong or outdated"
         case .loopDetected: "a service keeps sending the request back to Piko"
         case .overloaded: "the server is short of CPU or memory"
+        case .tunnelLost: "the agent lost its connection to the server"
         case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }
@@ -221,6 +227,16 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
     /// Whether clients are told the word. They learn neither what is wrong with a token nor which tenants exist.
     public var isPublic: Bool {
         self != .unknownTenant && !(FailureCause.tokenMissing.rawValue...FailureCause.tokenRevoked.rawValue).contains(rawValue)
+    }
+
+    /// The cause in a reset between workers or nodes. Zero stands for none, so it is the raw value plus one.
+    public var resetCode: UInt8 { self == .tunnelLost ? 0 : rawValue + 1 }
+
+    /// Nil for zero, and for the causes of later versions.
+    public init?(resetCode: some BinaryInteger) {
+        guard let code = UInt8(exactly: resetCode), code > 0 else { return nil }
+        guard let cause = FailureCause(rawValue: code - 1), cause.resetCode == code else { return nil }
+        self = cause
     }
 
     /// The cause with that name.

@@ -20,6 +20,11 @@ void cio_stream_reset_if_dropped(cio_loop *loop, cio_handle handle) {
     if (slot != NULL && (slot->flags & SLOT_FIN_SENT) == 0) stream_reset_on_close(loop, slot, true);
 }
 
+void cio_stream_extend_linger(cio_loop *loop, cio_handle handle, uint32_t seconds) {
+    struct slot *slot = slot_find(loop, handle, SLOT_STREAM);
+    if (slot != NULL && seconds > CIO_LINGER_MS / 1000) slot->output.linger_seconds = seconds;
+}
+
 void cio_stream_keep_last_bytes(cio_loop *loop, cio_handle handle, bool keeps) {
     struct slot *slot = slot_find(loop, handle, SLOT_STREAM);
     if (slot == NULL) return;

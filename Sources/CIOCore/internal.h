@@ -197,6 +197,7 @@ struct slot {
             bool keeps_last_bytes;
             bool broke_after_fin; /* the connection is dead, and the socket holds all that the peer sent */
             bool resets_later;    /* CIO_CLOSE_RESET_LATER */
+            uint32_t linger_seconds; /* replaces CIO_LINGER_MS, unless it is 0 */
             uint8_t *unsent; /* given to the caller with DETACHED; freed with the slot */
         } output;
         struct { /* SLOT_MESSAGE */

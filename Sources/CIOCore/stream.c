@@ -266,9 +266,12 @@ static void linger_restart(cio_loop *loop, struct slot *slot, enum list_kind lis
 
 /* The stream's time on `list` is over. It gets more while its peer takes bytes. */
 static void linger_expired(cio_loop *loop, struct slot *slot, enum list_kind list) {
-    bool goes_on = linger_is_delivering(slot);
+    uint64_t extended = slot->output.linger_seconds * 1000000000ull;
+    /* The kernel gives up a closed socket whose reader pauses, after about a minute and a half. */
+    bool goes_on = linger_is_delivering(slot) || (extended > 0 && stream_awaits_peer(slot));
     if (goes_on && linger_peer_moved(slot)) slot->output.moved_at = loop->now;
     uint64_t patience = slot->output.resets_later ? LAST_BYTES_NS : LINGER_SEND_NS;
+    if (extended > patience) patience = extended;
     if (goes_on && loop->now - slot->output.moved_at < patience) linger_restart(loop, slot, list);
     else slot_close(loop, slot);
 }

@@ -9,6 +9,9 @@
 //  - After `close`, `abort` or `channelFailed` the channel is dead: no callback follows, calls do nothing, and it has
 //    dropped its delegate.
 
+internal import Glibc
+public import PikoBase
+
 /// Why a channel broke.
 public enum ChannelError: Error, Equatable {
     /// The kernel said so: errno.
@@ -21,6 +24,9 @@ public enum ChannelError: Error, Equatable {
     case carrierLost
     /// The connection ended, but the peer of a TLS session did not say so under its protection: bytes may be missing.
     case truncated
+
+    /// Whether the kernel gave up on a silent peer. If a router had reported the peer as unreachable, the kernel names that instead.
+    var isTimeout: Bool { [.system(ETIMEDOUT), .system(EHOSTUNREACH), .system(ENETUNREACH)].contains(self) }
 }
 
 /// A two-way byte stream.
@@ -31,7 +37,16 @@ open class Channel {
     #endif
     public final var delegate: ChannelDelegate?
 
+    /// Why Piko cut the channel, here or at its other end. Nil if a client or a service ended it, or if nobody knows.
+    /// Set it before `abort`, or before the user is told of a failure. Only channels between workers and nodes pass it on.
+    public final var cutCause: FailureCause?
+    /// What it means if the peer falls silent for good.
+    public final var timeoutCause: FailureCause?
+
     public init() {}
+
+    /// Piko's own part in that failure, if it has one.
+    public final func cutCause(after error: ChannelError) -> FailureCause? { cutCause ?? (error.isTimeout ? timeoutCause : nil) }
 
     /// Whether the bytes that wait for sending are below the high mark.
     open var isWritable: Bool { false }
@@ -74,6 +89,9 @@ open class Channel {
 
     /// Whether the peer is sending an upload that we have refused. `close` then discards it for longer.
     open func setRefusesUpload(_ refuses: Bool) {}
+
+    /// Makes `close` wait that long for a reader that takes nothing, if that is longer than usual.
+    open func extendLinger(to time: Duration) {}
 
     /// Ends the channel at once and tells the peer that it broke.
     open func abort() {}

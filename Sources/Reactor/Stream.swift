@@ -140,6 +140,10 @@ public final class Stream: Channel {
 
     override public func setRefusesUpload(_ refuses: Bool) { refusesUpload = refuses }
 
+    override public func extendLinger(to time: Duration) {
+        unsafe cio_stream_extend_linger(loop.core, handle, UInt32(clamping: time.components.seconds))
+    }
+
     override public func close() { end(refusesUpload ? CIO_CLOSE_AFTER_UPLOAD : CIO_CLOSE_LINGER) }
 
     /// Ends the stream at once: what is queued is dropped.

@@ -19,7 +19,7 @@ extension MetricsText {
         metrics.family(name, .counter, "Requests that failed (port proxy) and agents that were rejected (port upstream), by cause.")
         for (port, portName) in ports {
             for cause in FailureCause.allCases
-            where port == .proxy ? ![.tunnelLimit, .draining, .claimRefused].contains(cause) : cause.rejectsAgents {
+            where port == .proxy ? ![.tunnelLimit, .claimRefused, .tunnelLost].contains(cause) : cause.rejectsAgents {
                 metrics.value(slot(snapshot, CounterSlots.slot(cause, port)), [("cause", "\(cause.name)"), ("port", "\(portName)")])
             }
         }

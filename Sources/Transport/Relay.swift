@@ -11,6 +11,7 @@
 // A direction that has ended is still delivered, also if its sender then breaks. The relay lasts until the kernel has all bytes,
 // because a closed channel waits only briefly for a slow reader.
 
+public import PikoBase
 public import PikoReactor
 
 /// How a relay ended, and what it carried.
@@ -23,6 +24,8 @@ public struct RelayOutcome: Sendable {
     public var error: ChannelError?
     /// Who ended it: the left side is the client's.
     public var endedBy = ExchangeOutcome.completed
+    /// Why Piko cut it, here or at the other end of a link.
+    public var cause: FailureCause?
 }
 
 /// Two channels joined to each other. It owns both from `start` on.
@@ -85,8 +88,11 @@ public final class Relay: ChannelDelegate {
     }
 
     /// Ends both sides at once, as a reset.
-    public func abort() {
+    public func abort(for cause: FailureCause? = nil) {
         guard !isOver else { return }
+        left.cutCause = cause
+        right.cutCause = cause
+        outcome.cause = cause
         left.abort()
         right.abort()
         outcome.endedBy = .gateway
@@ -185,7 +191,9 @@ public final class Relay: ChannelDelegate {
             return channelFinished(channel)
         }
         let other = channel === left ? right : left
-        outcome.endedBy = channel === left ? .client : .service
+        outcome.cause = channel.cutCause(after: error)
+        outcome.endedBy = ExchangeOutcome(brokenAt: channel === left ? .client : .service, for: outcome.cause)
+        other.cutCause = outcome.cause
         (other as? YamuxChannel)?.awaitsDelivery = true
         if channel.wasClosedByPeer(error) { other.close() } else { cut(other) }
         over(error: error)

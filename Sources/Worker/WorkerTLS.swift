@@ -62,7 +62,9 @@ final class WorkerTLS {
     init(_ loop: Loop, config: ServerConfig, telemetry: WorkerTelemetry) {
         engine = TLSEngine(loop)
         engine.handshakeDone = { session in telemetry.handshakeDone(isResumed: session.isResumed) }
-        engine.handshakeFailed = { text, channel in telemetry.handshakeFailed(text, peer: channel.peer, isServer: channel.isServer) }
+        engine.handshakeFailed = { text, channel in
+            telemetry.handshakeFailed(text, peer: channel.peer, isServer: channel.isServer, hasSent: channel.hasHeardPeer)
+        }
         _ = configure(config)
     }
 

@@ -35,6 +35,7 @@ final class WorkerTelemetry {
     let descriptors: DescriptorGuard
     var stalls = StallWatch()
     private var rejectionWarning = WarningLimit()
+    private var entranceNotice = WarningLimit()
     /// The last failures, for people.
     private(set) var failures = FailureLog()
 
@@ -181,14 +182,18 @@ final class WorkerTelemetry {
         counters.add(.handshakes)
         if isResumed { counters.add(.handshakesResumed) }
     }
-    func handshakeFailed(_ text: String, peer: @autoclosure () -> SocketAddress?, isServer: Bool) {
+    func handshakeFailed(_ text: String, peer: @autoclosure () -> SocketAddress?, isServer: Bool, hasSent: Bool) {
         counters.add(.handshakesFailed)
-        log.debug(.server, "TLS handshake failed") {
+        log.log(entranceLevel(hasSent: isServer && hasSent), .server, "TLS handshake failed") {
             if let peer = peer() { $0.field("peer", peer.description) }
             $0.field("is_client", isServer ? "no" : "yes")
             $0.field("err", text)
         }
     }
+
+    /// The level of a line about a connection that ends before its first request. Strangers cause any number of them, and health checks
+    /// send nothing.
+    func entranceLevel(hasSent: Bool) -> LogLevel { hasSent && entranceNotice.isDue(loop.now) ? .info : .debug }
 
     func tunnelMoved() { counters.add(.sessionsMoved) }
     func parked() { counters.add(.reconnectWaits) }
@@ -201,9 +206,14 @@ final class WorkerTelemetry {
     // MARK: Requests
 
     func requestStarted() { counters.add(.requestsInFlight) }
-    func headRefused() {
+    func headRefused(status: Int, from client: PeerAddress) {
         counters.add(.requestHeadErrors)
         counters.failed(.invalidRequest, .proxy)
+        guard status == 408 else { return }
+        log.log(entranceLevel(hasSent: true), .proxy, "request headers timed out") {
+            if let address = client.ip { $0.field("client_addr", address) }
+            $0.field("reason", "the headers were not complete within proxy.http.read_header_timeout")
+        }
     }
     func upstreamRequest() { counters.add(.upstreamRequests) }
     func requestTooSlow() { counters.add(.requestsTooSlow) }
@@ -214,10 +224,10 @@ final class WorkerTelemetry {
     func requestMoved() { counters.subtract(.requestsInFlight) }
 
     /// A request failed. Clients that leave early are counted, but not listed.
-    func requestFailed(_ cause: FailureCause, _ endpoint: Endpoint?, example: () -> FailureExample) {
+    func requestFailed(_ cause: FailureCause, _ endpoint: Endpoint?, wasCut: Bool, example: () -> FailureExample) {
         counters.failed(cause, .proxy)
         if cause == .clientLeft { return }
-        if cause == .noAgent || cause == .nodeUnreachable, let endpoint { usage?.add(endpoint, .noAgent) }
+        if cause == .noAgent || cause == .nodeUnreachable, !wasCut, let endpoint { usage?.add(endpoint, .noAgent) }
         let isKnown = endpoint.map(wasServed) ?? false
         if isKnown, cause.isOfEndpoint, let endpoint, let traffic = traffic?.endpoints {
             // The supervisor takes a new time without a new count for one more failure.

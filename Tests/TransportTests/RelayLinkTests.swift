@@ -1,4 +1,5 @@
 // Links between workers: slots that are used again, back-pressure, every kind of end, and malformed frames.
+import Glibc
 import PikoBase
 import PikoMemory
 import PikoReactor
@@ -161,11 +162,44 @@ extension LinkChannel {
         #expect(pair.loop.turn { ends[0].user.text == "after the half-close" })
     }
 
+    @Test(arguments: [nil, FailureCause.noAgent, .draining, .clientTimeout])
+    func aResetBringsItsCause(cause: FailureCause?) throws {
+        let pair = try LinkPair()
+        let (channel, _) = try pair.open()
+        channel.cutCause = cause
+        channel.abort()
+        let far = pair.farUser.accepted[0]
+        #expect(pair.loop.turn { far.user.failure == .reset })
+        #expect(far.channel.cutCause == cause)
+    }
+
+    @Test func aRelayPassesACauseOnAndBlamesNeitherSide() throws {
+        let (first, second) = (try LinkPair(), try LinkPair())
+        let (visitor, service) = (try first.open().channel, try second.open().channel)
+        var ended: RelayOutcome?
+        let relay = Relay(first.farUser.accepted[0].channel, service) { ended = $0 }
+        relay.start()
+        visitor.cutCause = .draining
+        visitor.abort()
+        #expect(first.loop.turn { ended != nil })
+        #expect(ended?.endedBy == .gateway && ended?.cause == .draining)
+        #expect(second.loop.turn { second.farUser.accepted[0].channel.cutCause == .draining })
+    }
+
+    @Test func onlyASilentPeerHasTheCauseOfATimeout() {
+        let channel = Channel()
+        #expect(channel.cutCause(after: .system(ETIMEDOUT)) == nil)
+        channel.timeoutCause = .tunnelLost
+        let errors: [ChannelError] = [.system(ETIMEDOUT), .system(EHOSTUNREACH), .system(ECONNRESET), .reset, .truncated]
+        #expect(errors.map(channel.cutCause) == [.tunnelLost, .tunnelLost, nil, nil, nil])
+    }
+
     @Test func theDeathOfAWorkerResetsEveryChannel() throws {
         let pair = try LinkPair()
-        let (_, user) = try pair.open()
+        let (channel, user) = try pair.open()
         pair.farSocket.closeNow()
         #expect(pair.loop.turn { user.failure == .reset })
+        #expect(channel.cutCause == .workerFailed)
         #expect(!user.hasEnded && pair.nearUser.wasMalformed == false && pair.near.open() == nil)
     }
 

@@ -163,6 +163,19 @@ private final class Sender: ChannelDelegate {
         #expect(server.loop.turn { server.agent.streamCount == 0 && server.session.streamCount == 0 })
     }
 
+    @Test func aBridgeSaysWhyItsSessionEnded() throws {
+        let server = try MovingServer(.epoll)
+        let reader = RecordingDelegate()
+        let stream = try server.open(reader)
+        stream.write([1].span)
+        #expect(server.loop.turn { reader.bytes == [1] })
+        server.moveNow()
+        server.session.cutCause = .disconnected
+        server.session.close()
+        #expect(server.loop.turn { reader.failure == .reset })
+        #expect(stream.cutCause == .disconnected)
+    }
+
     @Test func resetsArriveOverABridge() throws {
         let server = try MovingServer(.epoll)
         let reader = RecordingDelegate()

@@ -187,6 +187,9 @@ enum cio_close_mode {
 };
 #define CIO_LINGER_MS 30000
 
+/* Replaces CIO_LINGER_MS for this stream, if it is longer. The stream then also waits for the bytes that the kernel holds. */
+void cio_stream_extend_linger(cio_loop *loop, cio_handle handle, uint32_t seconds);
+
 /* Closes. The handle is dead to the caller from here on; no event follows. */
 void cio_stream_close(cio_loop *loop, cio_handle handle, enum cio_close_mode mode);
 

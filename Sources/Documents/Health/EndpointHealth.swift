@@ -80,8 +80,8 @@ package struct EndpointHealth {
 
     /// After this time, an offline endpoint that nobody asks for is no problem.
     private static let missedFor = Duration.seconds(900)
-    /// Every public site gets these.
-    private static let everyday: [FailureCause?] = [.clientLeft, .clientTimeout, .invalidRequest, .loginRequired]
+    /// Every public site gets these, and every planned restart cuts long streams.
+    private static let everyday: [FailureCause?] = [.clientLeft, .clientTimeout, .invalidRequest, .loginRequired, .draining]
     /// What strangers cause when they try names.
     private static let probing: [FailureCause?] = everyday + [.noAgent, .misdirected]
     /// A guard has done its job: it has refused a stranger, or someone whom the operator has locked out.

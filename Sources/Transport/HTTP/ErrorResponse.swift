@@ -22,10 +22,7 @@ struct ErrorResponse: ~Copyable {
     init(_ error: HTTPError, for client: HTTPConnection) {
         self.init(error)
         guard let page = Self.page(for: client) else { return }
-        let trace = client.trace
-        let id = trace.id
-        let brought = trace.requestID.map { range in client.withHeadBytes { [UInt8](copying: $0.extracting(range)) } }
-        let html = page.html(error, requestID: brought ?? (trace.isKnown ? [UInt8](copying: id.span) : []))
+        let html = page.html(error, requestID: Self.requestID(of: client))
         contentType = "text/html; charset=utf-8"
         fields += "Cache-Control: no-store\r\n".utf8
         body.removeAll()
@@ -36,6 +33,20 @@ struct ErrorResponse: ~Copyable {
     static func replacing(status: Int, cause: FailureCause?, for client: HTTPConnection) -> HTTPError? {
         guard let cause, cause != .serviceError, !client.exchange.passage.isOurs, page(for: client) != nil else { return nil }
         return status == 504 ? .listenerTimeout : HTTPError(status: status, reason: "upstream unreachable", cause: cause)
+    }
+
+    /// The line that lets a visitor quote the request's ID. Empty if the request has none.
+    static func requestIDField(of client: HTTPConnection) -> [UInt8] {
+        let id = requestID(of: client)
+        return id.isEmpty ? [] : Array("x-request-id: ".utf8) + id + Array("\r\n".utf8)
+    }
+
+    /// The request's own ID, or else the number of its trace.
+    private static func requestID(of client: HTTPConnection) -> [UInt8] {
+        let trace = client.trace
+        if let range = trace.requestID { return client.withHeadBytes { [UInt8](copying: $0.extracting(range)) } }
+        let id = trace.id
+        return trace.isKnown ? [UInt8](copying: id.span) : []
     }
 
     private static func page(for client: HTTPConnection) -> ErrorPage? {

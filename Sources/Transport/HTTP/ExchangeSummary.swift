@@ -13,6 +13,9 @@ public enum ExchangeOutcome: UInt8, Sendable {
     /// The service, or what leads to it, broke.
     case service
 
+    /// One side has broken. With a cause, Piko has cut that side, so its client or service is not to blame.
+    init(brokenAt side: ExchangeOutcome, for cause: FailureCause?) { self = cause == nil ? side : .gateway }
+
     /// The word for logs.
     public var name: StaticString {
         switch self {
@@ -29,6 +32,8 @@ public struct ExchangeSummary: Sendable {
     /// The status sent, or 0 when the client got none.
     public var status = 0
     public var started = Instant(nanoseconds: 0)
+    /// When the request's body was last passed on. Zero without a body.
+    var bodyPassed = Instant(nanoseconds: 0)
     /// When the first byte of the response's head came from the service; nil: none came, or the answer is ours. Interim responses
     /// don't count.
     public var firstByte: Instant?
@@ -49,6 +54,24 @@ public struct ExchangeSummary: Sendable {
 
     public init() {}
 
+    /// Since when the service owes its response. The time of an upload is the client's.
+    public var waitBegan: Instant { max(started, bodyPassed) }
+
+    /// The exchange has broken at that side. `cause`: why Piko cut it, if it did.
+    mutating func noteCut(at side: ExchangeOutcome, for cause: FailureCause?) {
+        wasCut = true
+        outcome = ExchangeOutcome(brokenAt: side, for: cause)
+        self.cause = cause ?? self.cause
+    }
+
+    /// Its byte stream is over. `early`: the bytes that were passed on before the relay began.
+    public mutating func noteEnd(_ relay: RelayOutcome, early: (request: Int, response: Int)) {
+        requestBodyBytes = relay.leftBytes &+ UInt64(early.request)
+        responseBodyBytes = relay.rightBytes &+ UInt64(early.response)
+        outcome = relay.endedBy
+        cause = relay.cause
+    }
+
     /// Why the request failed; nil: it didn't.
     public var failure: FailureCause? {
         if let cause { return cause }
@@ -57,7 +80,7 @@ public struct ExchangeSummary: Sendable {
         switch outcome {
         case .client: return .clientLeft
         case .service: return reason == nil ? .serviceDisconnected : .invalidResponse
-        case .gateway where wasCut || status == 408: return .clientTimeout
+        case .gateway where status == 408: return .clientTimeout
         case .gateway: return status >= 400 ? .invalidRequest : nil
         case .completed: return status >= 500 ? .serviceError : nil
         }

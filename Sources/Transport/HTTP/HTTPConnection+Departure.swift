@@ -30,13 +30,12 @@ extension HTTPConnection {
 
     /// Ends the request and its connection: nobody waits for the response.
     fileprivate final func clientLeft() {
-        if exchange.hasResponded { cut(by: .client) } else { abandonRequest() }
+        if exchange.hasResponded { cut(at: .client, for: nil) } else { abandonRequest() }
     }
 
     /// Ends a request that has no response, and its connection.
     final func abandonRequest() {
-        summary.wasCut = true
-        summary.outcome = .client
+        summary.noteCut(at: .client, for: nil)
         discardUpstream()
         exchangeFinished()
         die()

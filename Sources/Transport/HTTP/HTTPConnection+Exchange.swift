@@ -208,6 +208,7 @@ extension HTTPConnection {
         summary.requestBodyBytes &+= UInt64(data)
         if used > 0 { exchange.bodyWasSent = true }
         lastProgress = context.loop.now
+        summary.bodyPassed = context.loop.now
         pumpSoon(exchange.request.isLong(context.settings.pumpBytesMin), upstream)
         keepPace(used)
         if !upstream.channel.isWritable, !isReadPaused {
@@ -218,9 +219,8 @@ extension HTTPConnection {
     }
 
     private func badRequestBody(_ error: HTTPError) {
-        discardUpstream()
         keepsAlive = false
-        if exchange.hasResponded { cut(by: .gateway) } else { respondError(error) }
+        if exchange.hasResponded { cut(at: .gateway, for: error.cause ?? .invalidRequest) } else { respondError(error) }
     }
 
     /// The client finished sending. A whole request still gets its answer (half-close).
@@ -451,19 +451,17 @@ extension HTTPConnection {
         let stale = exchange.hasResponded || !(upstream?.mayBeStale ?? false) ? nil : upstream
         if stale != nil { exchange.staleUpstreams += 1 }
         let isUntouched = stale?.hasTakenNothing ?? false
+        let cause = upstream?.channel.cutCause
         discardUpstream()
-        if exchange.hasResponded {
-            cut(by: .service)
-            return
-        }
-        summary.outcome = .service
+        if exchange.hasResponded { return cut(at: .service, for: cause) }
+        summary.outcome = ExchangeOutcome(brokenAt: .service, for: cause)
         let attempts = summary.attempts - min(exchange.staleUpstreams, Self.staleUpstreamsMax)
         if !isUntouched { exchange.runs += 1 }
         let hasAttempts = attempts < context.settings.attemptsMax && exchange.runs < RunCount.max
         let repeatable = (head.method.isIdempotent || isUntouched) && hasAttempts && rewindBody()
         routeAgain()
         if upstreamFailed(.broke(isRepeatable: repeatable, stale: stale)) { return }
-        respondError(status: 502, "upstream unreachable", cause: .serviceDisconnected)
+        respondError(status: 502, "upstream unreachable", cause: cause ?? .serviceDisconnected)
     }
 
     /// The time for routing starts afresh, because a long poll may already be older than that.
@@ -520,7 +518,7 @@ extension HTTPConnection {
         summary.reason = error.reason
         discardUpstream()
         if exchange.hasResponded {
-            cut(by: .service)
+            cut(at: .service, for: nil)
         } else {
             respondError(status: 502, "upstream unreachable", by: .service, cause: error.cause == .notHTTP ? .notHTTP : .invalidResponse)
         }
@@ -528,25 +526,24 @@ extension HTTPConnection {
 
     /// Ends the request or byte stream: the client may not use the endpoint any more. False: there is none.
     public final func revoke(_ error: HTTPError) -> Bool {
+        let cause = error.cause ?? .disconnected
         if let relay {
-            relay.abort()
+            relay.abort(for: cause)
             return true
         }
         guard state == .exchanging || state == .routing else { return false }
-        if state == .exchanging { discardUpstream() }
-        summary.cause = error.cause
-        if exchange.hasResponded { cut(by: .gateway) } else { respondError(error) }
+        if exchange.hasResponded { cut(at: .gateway, for: cause) } else { respondError(error) }
         return true
     }
 
-    /// The response can't be completed: the client must be able to tell.
-    final func cut(by outcome: ExchangeOutcome) {
-        summary.wasCut = true
-        summary.outcome = outcome
-        discardUpstream()
+    /// The response can't be completed: the client must be able to tell. `cause`: why Piko cuts it, here or beyond that side.
+    final func cut(at side: ExchangeOutcome, for cause: FailureCause?) {
+        summary.noteCut(at: side, for: cause)
+        discardUpstream(for: cause)
         exchangeFinished()
         die()
-        exchange.cut(channel, status: summary.status, by: outcome)
+        channel.cutCause = cause
+        exchange.cut(channel, status: summary.status, by: side)
         connectionClosed()
     }
 
@@ -580,12 +577,12 @@ extension HTTPConnection {
         }
     }
 
-    final func discardUpstream() {
+    final func discardUpstream(for cause: FailureCause? = nil) {
         endRequestPump()
-        if let upstream { countPumpedResponse(upstream) }
-        let old = upstream
-        upstream = nil
-        old?.discard()
+        guard let old = upstream.take() else { return }
+        countPumpedResponse(old)
+        old.channel.cutCause = cause
+        old.discard()
     }
 
     // MARK: Upgrade
@@ -606,15 +603,13 @@ extension HTTPConnection {
         exchange.tap?.take(input.span.extracting(inputOffset..<input.count), of: .request)
         exchange.tap?.take(leftover, of: .response)
         let clientHasEnded = inputEnded
-        let early = (request: UInt64(input.count - inputOffset), response: UInt64(leftover.count))
+        let early = (request: input.count - inputOffset, response: leftover.count)
         self.upstream = nil
         setTimer(after: .zero)
         departure = nil
         state = .dead
         let relay = Relay(channel, other, pace: pace) { outcome in
-            self.summary.requestBodyBytes = outcome.leftBytes &+ early.request
-            self.summary.responseBodyBytes = outcome.rightBytes &+ early.response
-            self.summary.outcome = outcome.endedBy
+            self.summary.noteEnd(outcome, early: early)
             self.relay = nil
             self.exchangeFinished()
             self.die()
@@ -686,7 +681,7 @@ extension HTTPConnection {
         if isSlow { happened(.bodyTooSlow) }
         if exchange.stage == .awaited {
             if stalled || isSlow {
-                discardUpstream()
+                discardUpstream(for: .clientTimeout)
                 keepsAlive = false
                 respondError(status: 408, stalled ? "request body made no progress" : "request body came too slowly")
                 return
@@ -699,14 +694,12 @@ extension HTTPConnection {
                 awaitHead()
                 return
             }
-            discardUpstream()
-            if exchange.hasResponded { cut(by: .gateway) } else { respondError(settings.timeoutError) }
-            return
+            return respondError(settings.timeoutError)
         }
         if clientTakes(), !stalled, !isSlow {
             setTimer(after: progressStep)
             return
         }
-        cut(by: .gateway)
+        cut(at: .gateway, for: .clientTimeout)
     }
 }

@@ -45,6 +45,7 @@ extension HTTPConnection {
     final func requestPumped() {
         guard exchange.request.isPumped else { return }
         summary.requestBodyBytes &+= exchange.request.pumpFinished()
+        summary.bodyPassed = context.loop.now
         exchange.bodyWasSent = true
         lastProgress = context.loop.now
     }

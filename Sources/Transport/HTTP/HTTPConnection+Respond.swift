@@ -30,7 +30,8 @@ extension HTTPConnection {
         status: Int, contentType: StaticString, fields: StaticString = "", body: Span<UInt8>
     ) {
         guard state == .routing || state == .exchanging else { return }
-        discardUpstream()
+        discardUpstream(for: summary.cause)
+        if status >= 400 { responseEdits.fields += ErrorResponse.requestIDField(of: self) }
         decideOnConnection()
         // More of the body is to come than is worth dropping: the client is told, and the connection closes.
         if exchange.request.left ?? UInt64(exchange.held?.seen ?? 0) > UInt64(context.settings.drainBytesMax) { keepsAlive = false }

@@ -295,6 +295,7 @@ open class HTTPConnection: ChannelDelegate {
         if let upstream { upstream.discard() }
         upstream = nil
         die()
+        channel.extendLinger(to: context.settings.writeTimeout)
         channel.close()
         connectionClosed()
     }
@@ -407,10 +408,10 @@ open class HTTPConnection: ChannelDelegate {
     public override final func channelFailed(_ channel: Channel, error: ChannelError) {
         guard state != .dead else { return }
         let wasServing = state == .exchanging || state == .routing
-        discardUpstream()
+        let cause = channel.cutCause(after: error)
+        discardUpstream(for: cause)
         if wasServing {
-            summary.wasCut = true
-            summary.outcome = .client
+            summary.noteCut(at: .client, for: cause)
             exchangeFinished()
         }
         die()

@@ -3,7 +3,7 @@
 // All frames of one read are handled before any request is passed on, so a request that is reset right away causes no work.
 // Frames for the peer are gathered and written once a turn.
 
-internal import PikoBase
+public import PikoBase
 internal import PikoMemory
 public import PikoReactor
 public import PikoWire
@@ -155,7 +155,8 @@ open class HTTP2Connection: ChannelDelegate {
     }
 
     /// The same, and drops what waits for the peer.
-    public final func abort() {
+    public final func abort(for cause: FailureCause) {
+        noteCut(for: cause)
         carrier.abort()
         end()
     }
@@ -242,6 +243,7 @@ open class HTTP2Connection: ChannelDelegate {
             enqueue(channel)
         } catch {
             try session.reject(slot, error, now: loop.now)
+            if session.role == .server { channel.cutCause = error.clientCause }
             channel.fail(.protocolViolation)
         }
     }
@@ -369,7 +371,14 @@ open class HTTP2Connection: ChannelDelegate {
     private func fail(_ fault: HTTP2Fault) {
         faulted(fault)
         session.confirmGoAway(fault)
+        noteCut(for: fault.clientCause)
         close()
+    }
+
+    /// We are about to end a client's connection. A service's faults need no cause, because its side is blamed anyway.
+    private func noteCut(for cause: FailureCause) {
+        guard session.role == .server else { return }
+        for channel in channels { channel?.cutCause = cause }
     }
 
     private func end() {
@@ -381,4 +390,9 @@ open class HTTP2Connection: ChannelDelegate {
         for channel in channels { channel?.connectionEnded() }
         ended()
     }
+}
+
+extension HTTP2Fault {
+    /// Why a client's requests fail after this fault.
+    fileprivate var clientCause: FailureCause { limit == .time ? .clientTimeout : .invalidRequest }
 }

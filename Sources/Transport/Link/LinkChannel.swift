@@ -3,6 +3,7 @@
 // Writes go to the link at once, so the channel holds no bytes. The window only tells the writer when to stop: a reader that has paused
 // gets at most one window more, plus what the writer's own source had in flight. It therefore never holds up the link.
 
+internal import PikoBase
 public import PikoMemory
 public import PikoReactor
 
@@ -122,7 +123,7 @@ public final class LinkChannel: Channel {
 
     private func end(with kind: LinkFrame.Kind) {
         guard !state.isDead else { return }
-        link.send(frame(kind))
+        link.send(frame(kind, length: kind == .reset ? Int(cutCause?.resetCode ?? 0) : 0))
         die()
     }
 
@@ -182,8 +183,9 @@ public final class LinkChannel: Channel {
         fail(.carrierLost)
     }
 
-    func fail(_ error: ChannelError) {
+    func fail(_ error: ChannelError, for cause: FailureCause? = nil) {
         guard !state.isDead else { return }
+        cutCause = cause
         let user = delegate
         die()
         user?.channelFailed(self, error: error)

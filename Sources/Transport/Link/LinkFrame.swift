@@ -8,7 +8,7 @@ struct LinkFrame: Equatable {
         case data
         /// The reader has taken `length` bytes. There is no payload.
         case window
-        /// A half-close, an orderly end of both directions, and a cut.
+        /// A half-close, an orderly end of both directions, and a cut. The `length` of a cut is its cause's `resetCode`.
         case finish, close, reset
         /// The sender begins no more exchanges on this link.
         case last

@@ -2,6 +2,7 @@
 //
 // The frames of one turn leave in one system call. The link always reads, so a slow client delays nobody else.
 
+internal import PikoBase
 internal import PikoMemory
 public import PikoReactor
 
@@ -63,6 +64,8 @@ public final class RelayLink: ChannelDelegate {
     /// Told of each report of progress, in both directions, until the link ends. Only large transfers cause them.
     public var reported: ((LinkChannel) -> Void)?
     let windows: LinkWindows
+    /// Why the open channels are cut if the link breaks.
+    private var lossCause = FailureCause.workerFailed
     /// What all channels together have in flight beyond their first windows.
     var excessBytes = 0
 
@@ -73,6 +76,7 @@ public final class RelayLink: ChannelDelegate {
     public convenience init(toNode carrier: Channel, delegate: any RelayLinkDelegate) {
         self.init(carrier, windows: LinkWindows(roundTrip: carrier.sendState?.roundTrip ?? .zero), delegate: delegate)
         awaitsProof = true
+        lossCause = .nodeUnreachable
         (carrier as? TLSChannel)?.collectsWrites = true
     }
 
@@ -213,7 +217,7 @@ public final class RelayLink: ChannelDelegate {
         case .window: addressee(frame)?.peerTook(Int(frame.length))
         case .finish: addressee(frame)?.peerFinished()
         case .close: addressee(frame)?.peerClosed()
-        case .reset: addressee(frame)?.fail(.reset)
+        case .reset: addressee(frame)?.fail(.reset, for: FailureCause(resetCode: frame.length))
         case .last:
             isQuiet = true
             delegate?.linkFellQuiet(self)
@@ -276,6 +280,6 @@ public final class RelayLink: ChannelDelegate {
         reported = nil
         // The delegate hears first, so that requests which are sent again don't take this link.
         delegate.take()?.linkEnded(self, isMalformed: isMalformed)
-        for channel in opened + accepted { channel?.fail(.reset) }
+        for channel in opened + accepted { channel?.fail(.reset, for: lossCause) }
     }
 }

@@ -2,11 +2,12 @@
 // another worker while their client stays. Unlike a bare socket of that kind it tells an end from a cut.
 //
 // Wire: frames of a length (2 bytes, big-endian, 1 ... 32,768) and so many bytes; a length of 0 is followed by one byte that
-// says what happened: 1 end (half-close), 2 reset, 3 closed (the end, and nothing more is wanted). A socket that ends in another
-// way is a cut.
+// says what happened: 1 end (half-close), 2 reset, 3 closed (the end, and nothing more is wanted). From 16 on, it is a reset with a
+// cause: 16 plus its `resetCode`. Older versions take any unknown byte for a reset. A socket that ends in another way is a cut.
 //
 // A channel can be taken out of its loop between any two bytes, and goes on in another process.
 
+internal import PikoBase
 public import PikoMemory
 public import PikoReactor
 
@@ -50,6 +51,7 @@ public final class BridgeChannel: Channel {
     private static let endMark: UInt8 = 1
     private static let resetMark: UInt8 = 2
     private static let closedMark: UInt8 = 3
+    private static let causeMark: UInt8 = 16
     private static let discardBytesMax = 4_194_304
 
     /// Takes over one end of a pair, from where another process left it.
@@ -124,7 +126,7 @@ public final class BridgeChannel: Channel {
 
     public override func abort() {
         guard !isDead else { return }
-        writeMark(Self.resetMark)
+        writeMark(cutCause.map { Self.causeMark + $0.resetCode } ?? Self.resetMark)
         die()
         stream.close()
     }
@@ -162,8 +164,9 @@ public final class BridgeChannel: Channel {
         override func run() { lost() }
     }
 
-    private func fail() {
+    private func fail(for cause: FailureCause?) {
         guard !isDead else { return }
+        cutCause = cause
         let user = delegate
         die()
         stream.abort()
@@ -183,11 +186,11 @@ public final class BridgeChannel: Channel {
                 switch mark {
                 case Self.endMark: ended()
                 case Self.closedMark: closed()
-                default: fail()
+                default: fail(for: FailureCause(resetCode: Int(mark) - Int(Self.causeMark)))
                 }
                 continue
             }
-            guard length <= Self.frameBytesMax else { return fail() }
+            guard length <= Self.frameBytesMax else { return fail(for: .workerFailed) }
             guard input.count >= 2 + length else { return }
             deliver(length)
         }
@@ -223,7 +226,7 @@ public final class BridgeChannel: Channel {
 
     private func socketEnded() {
         guard !isDead else { return }
-        if isClosing || hasFinished && peerHasFinished { letGo() } else { fail() }
+        if isClosing || hasFinished && peerHasFinished { letGo() } else { fail(for: .workerFailed) }
     }
 
     private func socketDetached(_ descriptor: consuming OwnedDescriptor, _ unsent: Span<UInt8>) {
@@ -246,7 +249,7 @@ public final class BridgeChannel: Channel {
         override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) { owner.received(&bytes) }
         override func channelEnded(_ channel: Channel) { owner.socketEnded() }
         override func channelDrained(_ channel: Channel) { owner.delegate?.channelDrained(owner) }
-        override func channelFailed(_ channel: Channel, error: ChannelError) { owner.fail() }
+        override func channelFailed(_ channel: Channel, error: ChannelError) { owner.fail(for: .workerFailed) }
         override func streamDetached(_ stream: Stream, descriptor: consuming OwnedDescriptor, unsent: Span<UInt8>) {
             owner.socketDetached(descriptor, unsent)
         }

@@ -96,6 +96,8 @@ public final class MuxSession: ChannelDelegate {
     private var reportedSupply = StreamIDSupply.plenty
     /// Bounds the memory of streams that cannot go on. Set it once.
     public var stalls: StallBudget? { didSet { stalls?.add(self) } }
+    /// Why its streams are cut if the session ends. The peer is not told.
+    public var cutCause: FailureCause?
 
     /// Takes over the carrier and starts to read it.
     public init(
@@ -462,7 +464,10 @@ public final class MuxSession: ChannelDelegate {
         let lost = channels
         channels = []
         // A cut, not an end: nobody may take what came for the whole.
-        for channel in lost { channel?.fail(.reset) }
+        for channel in lost {
+            channel?.cutCause = cutCause
+            channel?.fail(.reset)
+        }
         let user = delegate
         delegate = nil
         user?.sessionEnded(self, error: error)

@@ -53,6 +53,7 @@ public final class StallBudget: AfterTurn {
         var cutCount = 0
         for stream in transfers.sorted(by: { $0.movedAt < $1.movedAt }) where estimate > goal {
             estimate -= cost(of: stream)
+            stream.cutCause = .clientTimeout
             stream.cut()
             cutCount += 1
         }

@@ -213,6 +213,7 @@ public final class YamuxChannel: Channel {
         if let bridge {
             delegate = nil
             state = .dead
+            bridge.cutCause = cutCause
             bridge.abort()
             return
         }
@@ -515,6 +516,7 @@ extension YamuxChannel {
 
     fileprivate func bridgeFailed() {
         guard state != .dead else { return }
+        cutCause = bridge?.cutCause
         let user = delegate
         delegate = nil
         state = .dead

@@ -179,6 +179,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
             $0.field("bytes_in", outcome.leftBytes)
             $0.field("bytes_out", outcome.rightBytes)
             $0.field("outcome", outcome.endedBy.name)
+            if let cause = outcome.cause { $0.field("cause", cause.name) }
         }
     }
 

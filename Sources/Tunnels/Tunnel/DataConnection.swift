@@ -44,6 +44,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
         mayLeaveTLS = pool.service.isZeroCopy && connection.upgraded.permitsZeroCopy && channel is TLSChannel
         peerHost = connection.peer?.host ?? ""
         self.pool = pool
+        channel.timeoutCause = .tunnelLost
         input.append(leftover.span)
         super.init()
     }
@@ -104,10 +105,11 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     }
 
     /// Ends at once.
-    func abort() {
+    func abort(for cause: FailureCause) {
         guard case .over = state else {
             // Tell the stream's user, as a session does. Otherwise its connection to the service would stay open.
             let user: ChannelDelegate? = channel.delegate
+            channel.cutCause = cause
             channel.abort()
             user?.channelFailed(channel, error: .reset)
             over()
@@ -190,7 +192,10 @@ final class DataConnection: ChannelDelegate, StreamOwner {
 
     func becameRaw() { pool.consumed() }
 
-    func leftTLS(for socket: Stream) { channel = socket }
+    func leftTLS(for socket: Stream) {
+        socket.timeoutCause = channel.timeoutCause
+        channel = socket
+    }
 
     func exchangeEnded() {
         guard !countsAsIdle, case .serving = state else { return }

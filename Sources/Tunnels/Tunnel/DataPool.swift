@@ -295,7 +295,7 @@ final class DataPool {
         settle?.cancel()
         send(.stop)
         cancelAttempts()
-        for connection in Array(connections.values) { connection.abort() }
+        for connection in Array(connections.values) { connection.abort(for: .draining) }
     }
 
     private func cancelAttempts() {

@@ -102,7 +102,9 @@ final class LeftoverWatch {
     private func cutStranded() {
         let earlier = exchange(&suspects, with: [:])
         for session in listener.retired {
-            if session.hasLostAddress || hasLostUplink(session, session.way, session.activity, earlier) { session.close() }
+            if session.hasLostAddress || hasLostUplink(session, session.way, session.activity, earlier) {
+                session.close(for: .tunnelLost)
+            }
         }
         for connection in listener.pool?.allConnections ?? [] {
             connection.endProbing()
@@ -112,7 +114,7 @@ final class LeftoverWatch {
             guard connection.checkStranded() || isDead else { continue }
             ended[index].isBroken = true
             ended[index].hasMoved = true
-            connection.abort()
+            connection.abort(for: .tunnelLost)
         }
         if !suspects.isEmpty { listener.current?.ask() }
     }
@@ -200,7 +202,7 @@ final class LeftoverWatch {
         guard doubtedNodes.contains(node), StreamFate(.nodeGivenUp) == .cut else { return }
         let listener = listener
         listener.logger.warn(.client, "the cluster has given up a node; its streams are cut") { $0.field("endpoint-id", listener.endpoint) }
-        for connection in listener.pool?.busyConnections ?? [] where connection.node == node { connection.abort() }
-        for session in listener.retired where session.name?.node == node { session.close() }
+        for connection in listener.pool?.busyConnections ?? [] where connection.node == node { connection.abort(for: .tunnelLost) }
+        for session in listener.retired where session.name?.node == node { session.close(for: .tunnelLost) }
     }
 }

@@ -566,7 +566,7 @@ package final class TunnelListener {
         retired.append(session)
         session.retire()
         // Last, because it comes back here as `sessionEnded`.
-        if closingOldest { retired.first?.close() }
+        if closingOldest { retired.first?.close(for: .draining) }
     }
 
     private func closeAll() {
@@ -575,7 +575,7 @@ package final class TunnelListener {
         let sessions = retired + (current.map { [$0] } ?? [])
         current = nil
         retired = []
-        for session in sessions { session.close() }
+        for session in sessions { session.close(for: .draining) }
     }
 
     private func tellIfFinished() {

@@ -78,6 +78,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         limits.streamsMax = min(limits.streamsMax, listener.memory.plan.socketsMax)
         mux = MuxSession(loop, carrier: carrier, role: .client, limits: limits, delegate: self)
         mux?.stalls = listener.memory.stalls
+        mux?.cutCause = .tunnelLost
         if listener.pool?.isEmpty == false { watchTraffic() }
         if listener.pool != nil { mux?.reportTraffic(after: Self.searchBytes) }
         if let secondsLeft = connection.upgraded.secondsLeft, let keeper = connection.server.keeper {
@@ -177,8 +178,9 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         settle?.schedule(after: .zero)
     }
 
-    /// Ends at once; streams that run are cut.
-    func close() {
+    /// Ends at once; streams that run are cut for that cause.
+    func close(for cause: FailureCause) {
+        mux?.cutCause = cause
         mux?.close()
     }
 

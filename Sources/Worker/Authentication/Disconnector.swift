@@ -38,10 +38,13 @@ final class Disconnector {
     /// Ends everything of these tenants, which are suspended or gone.
     func end(tenants: Set<String>) {
         if tenants.isEmpty { return }
-        _ = endClients(TenantTable.suspended(status: 403)) { connection in
-            connection.request.target.endpoint.map { tenants.contains(String(decoding: $0.tenant, as: UTF8.self)) } ?? false
+        func isMeant(_ endpoint: Endpoint?) -> Bool {
+            endpoint.map { tenants.contains(String(decoding: $0.tenant, as: UTF8.self)) } ?? false
         }
-        _ = endAgents(.disconnected) { endpoint, _, _ in tenants.contains(String(decoding: endpoint.tenant, as: UTF8.self)) }
+        // Whichever node hears of the suspension first, a cut has the same cause.
+        _ = endClients(Self.disconnected) { $0.hasResponded && isMeant($0.request.target.endpoint) }
+        _ = endClients(TenantTable.suspended(status: 403)) { isMeant($0.request.target.endpoint) }
+        _ = endAgents(.disconnected) { endpoint, _, _ in isMeant(endpoint) }
     }
 
     /// Ends what runs with revoked tokens.

@@ -62,7 +62,8 @@ final class MemoryGuard: AfterTurn {
     /// Whether the client has stopped reading while the node is short of memory. Any worker on its way may cut it for that.
     func hasStalled(_ client: ProxyConnection) -> Bool {
         guard level.nodeHasReached(.wait), !client.hasBodyToSend else { return false }
-        guard let since = progress[ObjectIdentifier(client)]?.since else { return false }
+        let connection = client.http2.flatMap { progress[ObjectIdentifier($0.client)] }
+        guard let since = (progress[ObjectIdentifier(client)] ?? connection)?.since else { return false }
         return since >= client.summary.started && loop.now - since >= Self.stallTime
     }
 

@@ -39,5 +39,5 @@ extension HTTP2Client: MemoryHolder {
         port.entrances.isTrusted(peer.ip) ? nil : (gate.lastEndpoint, peer.ip)
     }
 
-    func cutForMemory() { abort() }
+    func cutForMemory() { abort(for: .overloaded) }
 }

@@ -9,6 +9,8 @@ protocol EndpointClient: AnyObject {
     var router: Router { get }
     /// Whether the sibling or node that sent the request would retry it.
     var mayBeRetried: Bool { get }
+    /// Whether the response or the byte stream has begun. Only a cut can end it then.
+    var hasResponded: Bool { get }
     /// Ends the running request or stream. Returns false if there is none.
     func revoke(_ error: HTTPError) -> Bool
     /// Adds the bytes carried so far to the tenant's usage.

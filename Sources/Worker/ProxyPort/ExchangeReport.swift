@@ -44,8 +44,8 @@ struct ExchangeReport: ~Copyable {
         let judged = Self.forHealth(summary, of: client)
         telemetry.requestFinished(client.head.method, judged, client.request.countedEndpoint, client.trace, counted: counted)
         // After the request is counted: that marks its endpoint as known, even if the route has just been forgotten.
-        if !isNode, let cause = judged.failure, !Self.isSentToAdminHost(client) {
-            telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) }
+        if !isNode, !summary.wasUpgraded, let cause = judged.failure, !Self.isSentToAdminHost(client) {
+            telemetry.requestFailed(cause, client.request.target.endpoint, wasCut: judged.wasCut) { Self.example(client) }
         }
         counted = .all
         guard telemetry.accessLog.isEnabled else { return }
@@ -90,9 +90,9 @@ struct ExchangeReport: ~Copyable {
         guard client.router.route.servedBy != nil, let endpoint = client.request.target.endpoint else { return }
         let (telemetry, summary, now) = (client.port.telemetry, client.summary, client.context.loop.now)
         if let firstByte = summary.firstByte, summary.status != 504 {
-            telemetry.stalls.answered(endpoint.name, after: firstByte - summary.started, at: now)
+            telemetry.stalls.answered(endpoint.name, after: firstByte - summary.waitBegan, at: now)
         } else if summary.outcome == .client, summary.status == 0, !client.hasBodyToSend, !client.head.isGRPC {
-            telemetry.stalls.gaveUp(StallWatch.Wait(endpoint: endpoint.name, since: summary.started), at: now)
+            telemetry.stalls.gaveUp(StallWatch.Wait(endpoint: endpoint.name, since: summary.waitBegan), at: now)
         }
     }
 

@@ -45,9 +45,7 @@ struct AccessEntry {
 
     /// Of a TCP connection that is over: what it carried, with `early` bytes of the client before.
     mutating func end(_ outcome: RelayOutcome, early: Int, duration: Duration) {
-        summary.requestBodyBytes = outcome.leftBytes &+ UInt64(early)
-        summary.responseBodyBytes = outcome.rightBytes
-        summary.outcome = outcome.endedBy
+        summary.noteEnd(outcome, early: (request: early, response: 0))
         self.duration = duration
     }
 }

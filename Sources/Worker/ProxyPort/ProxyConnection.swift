@@ -65,6 +65,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     var isRelayed: Bool { request.origin.isRelayed }
     var mayBeRetried: Bool { comesFromOurs && summary.status == 0 && head.method.isIdempotent }
+    var hasResponded: Bool { summary.status != 0 }
     var clientAddress: PeerAddress {
         let origin = request.origin
         guard origin.namesClient(port.entrances) else { return origin.peer }
@@ -274,7 +275,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     override func happened(_ event: HTTPEvent) {
         switch event {
-        case .headRefused: if !isRelayed { port.telemetry.headRefused() }
+        case .headRefused(let status): if !isRelayed { port.telemetry.headRefused(status: status, from: request.origin.peer) }
         case .bodyTooSlow: port.telemetry.requestTooSlow()
         case .keptMore: router.clientKeptMore()
         case .becameStream: port.connections.relayOpened()

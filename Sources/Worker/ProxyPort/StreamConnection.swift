@@ -24,6 +24,7 @@ final class StreamConnection: EndpointClient {
     private(set) var request: RequestPhases
     let router: Router
     let mayBeRetried = false
+    let hasResponded = true
     /// The access log's line, still without its end; nil if nothing is logged.
     var log: (entry: AccessEntry, requestID: [UInt8])?
     private var counted = CountedBytes()
@@ -60,7 +61,7 @@ final class StreamConnection: EndpointClient {
     /// A stream can't return to TLS, so a new address list ends it.
     var evadesAddressList: Bool { zeroCopyVisitor.map { !ZeroCopy.isPermitted(for: $0, of: request.target.endpoint, port) } ?? false }
 
-    func revoke(_ error: HTTPError) -> Bool { relay?.abort() != nil }
+    func revoke(_ error: HTTPError) -> Bool { relay?.abort(for: error.cause) != nil }
 
     var hasClosedStream: Bool { relay?.leftHasClosed ?? false }
 

@@ -32,6 +32,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     private let target: RawTarget
     let router: Router
     let mayBeRetried = false
+    let hasResponded = false
     private(set) var request: RequestPhases
     private var client: StreamConnection.End
     private var state = State.securing
@@ -297,7 +298,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         let cause = error.cause ?? .serviceUnreachable
         (summary.status, summary.cause, summary.reason) = (error.status, cause, error.reason)
         summary.outcome = cause == .clientLeft ? .client : .gateway
-        port.telemetry.requestFailed(cause, endpoint) {
+        port.telemetry.requestFailed(cause, endpoint, wasCut: false) {
             FailureExample(status: error.status, address: String(decoding: clientAddress.hostText, as: UTF8.self))
         }
         port.telemetry.accessLog.connection(entry, requestID: [])

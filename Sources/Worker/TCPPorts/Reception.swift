@@ -197,9 +197,9 @@ final class Reception {
         case .badHello where !needsOpening, .timedOut where !needsOpening: serve(stream, arrival, as: .proxy, input: input)
         case .ended where !needsOpening:
             let peer = SocketAddress(encoded: arrival.peer.bytes.span)
-            port.telemetry.handshakeFailed("the connection ended in the TLS handshake", peer: peer, isServer: true)
+            port.telemetry.handshakeFailed("the connection ended in the TLS handshake", peer: peer, isServer: true, hasSent: !input.isEmpty)
             port.connections.notServed(.proxy)
-        case .badHello, .timedOut, .ended: failed(stream, arrival, outcome)
+        case .badHello, .timedOut, .ended: failed(stream, arrival, outcome, hasSent: !input.isEmpty)
         }
     }
 
@@ -256,7 +256,8 @@ final class Reception {
         switch tls.beginning(role, name: name, mayWait: mayWait) {
         case .refused?:
             port.telemetry.count(CertificateCounter.handshakesRefused)
-            turnAway(stream, arrival, .unknown, "no certificate for this name", alert: ClientHello.unrecognizedName, name: name)
+            turnAway(
+                stream, arrival, .unknown, "no certificate for this name", hasSent: true, alert: ClientHello.unrecognizedName, name: name)
         case let beginning?: begin(stream, arrival, as: role, beginning, name, input: input)
         case nil:
             port.telemetry.count(CertificateCounter.handshakesWaited)
@@ -331,7 +332,8 @@ final class Reception {
     ) {
         entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: unsorted.headerTime, input: input) {
             [self] outcome, input in
-            if case .hello(let hello, let isPostgres) = outcome { next(hello, isPostgres, input) } else { failed(stream, arrival, outcome) }
+            guard case .hello(let hello, let isPostgres) = outcome else { return failed(stream, arrival, outcome, hasSent: !input.isEmpty) }
+            next(hello, isPostgres, input)
         }
     }
 
@@ -345,7 +347,7 @@ final class Reception {
                 location = redirect.location(head, input.span)
                 challenge = HTTPChallenge(head, input.span, port)
             case .badHead: break
-            case .hello, .badHello, .timedOut, .ended: return failed(stream, arrival, outcome)
+            case .hello, .badHello, .timedOut, .ended: return failed(stream, arrival, outcome, hasSent: !input.isEmpty)
             }
             var response = ByteBuffer()
             if let challenge {
@@ -362,24 +364,28 @@ final class Reception {
 
     // MARK: Refusals
 
-    private func failed(_ stream: Stream, _ arrival: Arrival, _ outcome: OpeningReader.Outcome) {
+    private func failed(_ stream: Stream, _ arrival: Arrival, _ outcome: OpeningReader.Outcome, hasSent: Bool) {
         switch outcome {
-        case .badHello(let error): turnAway(stream, arrival, .invalid, error.reason, alert: error == .notTLS ? [] : ClientHello.decodeError)
-        case .timedOut: turnAway(stream, arrival, .timedOut, "no TLS ClientHello or request head in time")
+        case .badHello(let error):
+            turnAway(stream, arrival, .invalid, error.reason, hasSent: hasSent, alert: error == .notTLS ? [] : ClientHello.decodeError)
+        case .timedOut: turnAway(stream, arrival, .timedOut, "no TLS ClientHello or request head in time", hasSent: hasSent)
         case .hello, .head, .badHead, .ended: port.connections.notServed(.proxy)
         }
     }
 
     private func refuseName(_ stream: Stream, _ arrival: Arrival, _ hello: ClientHello) {
-        turnAway(stream, arrival, .unknown, "no TLS endpoint has this name", alert: ClientHello.unrecognizedName, name: hello.serverName)
+        turnAway(
+            stream, arrival, .unknown, "no TLS endpoint has this name", hasSent: true, alert: ClientHello.unrecognizedName,
+            name: hello.serverName)
     }
 
-    /// Strangers cause these all day, so they are counted and logged only at level debug.
+    /// `hasSent`: whether the client has begun a handshake or a request.
     private func turnAway(
-        _ stream: Stream, _ arrival: Arrival, _ counter: PortCounter, _ reason: StaticString, alert: [UInt8] = [], name: String? = nil
+        _ stream: Stream, _ arrival: Arrival, _ counter: PortCounter, _ reason: StaticString, hasSent: Bool = false, alert: [UInt8] = [],
+        name: String? = nil
     ) {
         port.telemetry.count(counter)
-        port.telemetry.log.debug(.proxy, "connection not routed") {
+        port.telemetry.log.log(port.telemetry.entranceLevel(hasSent: hasSent), .proxy, "connection not routed") {
             $0.field("reason", reason)
             if let name { $0.field("server_name", name) }
             if let local = stream.local { $0.field("addr", local.description) }

@@ -118,7 +118,7 @@ final class Departures {
             if load == .idleStreams { entry.tunnel.closeIdleLogins() }
         case .reset?:
             remove(entry.tunnel)
-            entry.tunnel.dismiss()
+            entry.tunnel.dismissForDrain()
         }
     }
 

@@ -199,12 +199,19 @@ final class Tunnel: MuxSessionDelegate {
         if origin.isOurs { session?.close() } else { session?.dismiss() }
     }
 
+    /// The same, because the agent's time to leave is over.
+    func dismissForDrain() {
+        session?.cutCause = .draining
+        dismiss()
+    }
+
     /// Whether no stream of the session is in use; some may wait for requests.
     var isUnused: Bool { !isMoving && session?.hasUsedStreams(besides: pool.count + logins.values.count(where: \.isIdle)) != true }
 
     /// Ends the session for that reason.
     func close(for reason: TunnelEnd) {
         cause = reason
+        session?.cutCause = reason.cutCause
         table.ending(self, reason)
         // Agents of Piko v0.9 come back only after a session that broke.
         if reason.isPassing { dismiss() } else { session?.close(code: 1008, reason: reason.reason) }

@@ -1,5 +1,7 @@
 // Why this node ends an agent's session.
 
+import PikoBase
+
 /// A reason to end a tunnel.
 enum TunnelEnd {
     /// The time of its token is over.
@@ -27,6 +29,14 @@ enum TunnelEnd {
         case .claimLost: "claim lost"
         case .silent: "silent while another agent answers"
         case .lost: "reported lost by the agent"
+        }
+    }
+
+    /// Why its streams are cut. Nil if the agent or its network has failed first.
+    var cutCause: FailureCause? {
+        switch self {
+        case .expired, .revoked, .keyRemoved, .disconnected, .claimLost: .disconnected
+        case .silent, .lost: nil
         }
     }
 

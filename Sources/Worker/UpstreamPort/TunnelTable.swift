@@ -413,7 +413,7 @@ final class TunnelTable {
     }
 
     /// Ends all sessions.
-    func dismissAll() { for tunnel in Array(tunnels.values) { tunnel.dismiss() } }
+    func dismissAll() { for tunnel in Array(tunnels.values) { tunnel.dismissForDrain() } }
 
     // MARK: Handover
 
