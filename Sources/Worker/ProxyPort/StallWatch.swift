@@ -90,6 +90,6 @@ extension StallWatch.Wait {
             !client.hasBodyToSend, !client.head.isGRPC, !client.isRouting
         else { return nil }
         let isSilent = agent.place.flatMap(client.port.agents.load)?.traits.contains(.silent) ?? false
-        self.init(endpoint: endpoint.name, since: max(client.summary.started, client.load.resumedAt), isAgentSilent: isSilent)
+        self.init(endpoint: endpoint.name, since: max(client.summary.waitBegan, client.load.resumedAt), isAgentSilent: isSilent)
     }
 }
