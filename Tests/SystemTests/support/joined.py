@@ -98,10 +98,10 @@ class Member:
         with self.connect(host) as client:
             return client.request(target=target, host=host, **options)
 
-    def wait_status(self, name: str, status: int = 200) -> None:
+    def wait_status(self, name: str, status: int = 200, target: str = "/") -> None:
         def answer() -> object:
             try:
-                return self.get(name).status
+                return self.get(name, target).status
             except ssl.SSLError as error:
                 return error
 
