@@ -16,6 +16,7 @@ from peer import http1
 from peer.http1 import wait_until
 from programs import SLOW, metric
 from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
+from support.ports import free_port
 
 DEADLINE = 60 * SLOW
 HOST = "web.example.com"
@@ -44,6 +45,7 @@ def with_java(url, certificates, tmp_path, monkeypatch):
     return int(subprocess.run(command, capture_output=True, text=True, timeout=2 * DEADLINE, check=True).stdout)
 
 
+@pytest.mark.parametrize("transport", ["mux"])
 @pytest.mark.parametrize("visit", [with_httpx, with_java])
 def test_no_request_fails_beside_a_download(new_node, real_agent, service, certificates, tmp_path, monkeypatch, visit):
     waiting, may_answer = [], threading.Event()
@@ -56,8 +58,10 @@ def test_no_request_fails_beside_a_download(new_node, real_agent, service, certi
                     await asyncio.sleep(0.05)
             await stream.write(http1.response(body=bytes(40_000_000 if message.target == "/large" else 2)))
 
-    node = new_node(workers=4, arguments=port_tls(certificates, "proxy"))
-    real_agent(node.upstream, "http", "web", service(serve).port)
+    # A shared port, as with --domain, waits for Java's slow ClientHello. Another port would not steer that client.
+    port = free_port()
+    node = new_node(workers=4, arguments=[*port_tls(certificates, "proxy"), "--upstream.host", "localhost"], ports=(port, port, 0))
+    real_agent(f"https://localhost:{port}", "http", "web", service(serve).port, "--connect.tls.root-cas", certificates / "authority.pem")
 
     def is_dismissed(downloader):
         return downloader.request(target="/large", host=HOST).all("connection") == ["close"]
