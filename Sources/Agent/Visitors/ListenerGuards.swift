@@ -15,6 +15,7 @@ struct ListenerGuards: Equatable {
             rules.people.isEmpty ? nil : Set(rules.people.emails + rules.people.domains),
             rules.addresses.isEmpty ? nil : Set(rules.addresses),
             rules.secretLink.value.map { ["\($0)"] },
+            rules.webhook == .off ? nil : ["\(rules.webhook.rawValue):\(rules.webhookSecret)"],
         ]
     }
 
