@@ -6,6 +6,7 @@ import pytest
 from peer.http1 import wait_until
 from programs import BIN
 from support import releases
+from support.api import Api, new_key
 from support.damage import LOST, PrivateFleet
 from support.domain import piko
 from support.joined import DEADLINE, joined  # noqa: F401
@@ -124,6 +125,23 @@ def test_a_server_with_only_users_limits_and_revocations_stays_open(site):
     spoil(site.node, lambda: applied(site.node, {"endpoints": [{"match": "wiki", "max_request_rate": 100}]}))
     assert site.launch() and site.node.get("other").status == NO_AGENT and not (site.node.state / MARK).exists()
     site.wait_problem("shared.yaml was replaced")
+
+
+@pytest.mark.parametrize("place", [0, 1], ids=["first", "last"])
+@pytest.mark.parametrize("owner", ["operator", "tenant"])
+def test_one_guard_among_other_rules_closes_a_node_that_loses_it(site, owner, place):
+    api = Api(site.node.admin, new_key(site.node.control[1]))
+
+    def set_rules(rules):
+        if owner == "tenant":
+            api("PUT", "tenants/acme", {"public": True, "endpoints": rules})
+        else:
+            applied(site.node, {"endpoints": rules})
+
+    rules = [{"match": "shop", "max_request_rate": 100}]
+    rules.insert(place, *WIKI["endpoints"])
+    spoil(site.node, lambda: set_rules(rules))
+    assert site.launch() and site.node.get("other").status == CLOSED
 
 
 @pytest.mark.parametrize("way", ["restart", "upgrade"])
