@@ -117,14 +117,19 @@ class Run:
 
         self.at_each(self.visits_of(promises), hold, NotYet)
 
-    def finish_streams(self, promises):
-        """Slow readers are the last to leave."""
+    def finish_streams(self, promises, pause=0.3):
+        """During the pause, a process that takes the last visitors for finished would end."""
+
+        def finish(pair):
+            pair[1].finish()
+            pair[1].close()
+
         streams = self.streams_of(promises)
         self.at_each(streams, lambda pair: pair[1].check_alive())
-        for _, held in streams:
-            if not held.is_slow:
-                held.close()
-        self.at_each([pair for pair in streams if pair[1].is_slow], lambda pair: pair[1].finish())
+        self.at_each([pair for pair in streams if not pair[1].is_last_to_leave], finish)
+        if last := [pair for pair in streams if pair[1].is_last_to_leave]:
+            time.sleep(pause)
+            self.at_each(last, finish)
         self.close_streams(promises)
 
     def close_streams(self, promises):

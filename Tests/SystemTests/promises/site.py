@@ -79,6 +79,7 @@ class Site:
         self.provider_lock = threading.Lock()
         self.tenants = folder / "tenants"
         self.tenants.mkdir()
+        self.revoked_ids = []  # in the revocation list of `home`
         self.cluster = None
         self.at_close = contextlib.ExitStack()
 
@@ -91,7 +92,7 @@ class Site:
         self.home.words = self.cluster.first_words
         self.home.file = self.cluster.config
         self.published = Settings(self)
-        self.api = Api(self.home.admin, new_key(self.home.control[1]))
+        self.admin = Api(self.home.admin, new_key(self.home.control[1]))
         self.edge = self.cluster.machine()
         self.join(self.edge)
         self.far = self.spare = self.join(self.cluster.machine())
@@ -121,6 +122,17 @@ class Site:
         """The port of a new service."""
         self.services.append(self.peers.call(start_service(name)))
         return self.services[-1].sockets[0].getsockname()[1]
+
+    def api(self, method, path, body=None, also=()):
+        """A busy node may confirm a change too late (202), which the checks wait for anyway. `also` lists further statuses."""
+
+        def answer_unless_busy():
+            answer = self.admin.send(method, path, body)
+            return answer.status not in (429, 503) and answer
+
+        answer = wait_until(answer_unless_busy, DEADLINE, f"{method} {path}", 0.2)
+        assert answer.status in (200, 201, 202, *also), f"{method} {path}: {answer.status} {answer.body}"
+        return json.loads(answer.body)
 
     def command(self, node, *words):
         done = node.run(*words)
@@ -167,12 +179,21 @@ class Site:
 
     # ---- Settings ----
 
+    def own_settings(self, node):
+        return yaml.safe_load(node.file.read_text())
+
+    def change_own_settings(self, node, settings):
+        replace_file(node.file, json.dumps(self.own_settings(node) | settings).replace("this-node", node.host))
+
+    def revocation_list(self, node):
+        return node.state / self.own_settings(node).get("server.revoked_tokens_file", "revoked.yaml")
+
     def write_file(self, node):
-        own = yaml.safe_load(node.file.read_text()) | self.published.server
+        own = dict(self.published.server)
         # With this key, a server refuses the operator's agents.
         if self.published.tenants:
             own["upstream.tenants_dir"] = str(self.tenants)
-        replace_file(node.file, json.dumps(own).replace("this-node", node.host))
+        self.change_own_settings(node, own)
 
     def publish(self, settings, at_start=False):
         """Passes on what has changed. With `at_start`, the nodes are down while their files change."""
@@ -207,4 +228,7 @@ class Site:
             self.api("PUT", f"tenants/{name}", tenant)
         if old.server != self.published.server:
             replace_file(self.folder / "apply.yaml", json.dumps(self.published.server))
-            self.command(self.spare, "apply", "--yes", self.folder / "apply.yaml")
+            # It fails if a busy node confirms too late. The second time, it only waits for that.
+            words = ["apply", "--yes", self.folder / "apply.yaml"]
+            if self.spare.run(*words).returncode != 0:
+                self.command(self.spare, *words)

@@ -8,6 +8,7 @@ import socket
 from peer.http1 import wait_until
 from support.joined import DEADLINE
 
+from .owners import numbers
 from .promise import Place
 from .site import WORKERS, in_parallel
 
@@ -70,6 +71,17 @@ def related_settings(run):
 
 
 @transition()
+def moved_revocation_list(run):
+    """Each node gets a new file, with only the lines that the operator wrote there."""
+    site = run.site
+    for node in site.nodes:
+        path = node.state / f"revoked-{next(numbers)}.yaml"
+        path.write_text("".join(f"- jti: {jti}\n" for jti in site.revoked_ids if node is site.home) or "[]\n")
+        site.change_own_settings(node, {"server.revoked_tokens_file": str(path)})
+    at_every_node(site, "reload")
+
+
+@transition()
 def first_of_two_changes(run):
     firsts = [one for one in run.promises if one.place is Place.FIRST]
     if firsts:
@@ -118,7 +130,8 @@ def restart(run):
     for node in nodes:
         node.server.send_signal(signal.SIGTERM)
     wait_until(lambda: all(map(has_closed_its_port, nodes)), DEADLINE, "the nodes to close their ports", 0.1)
-    run.finish_streams(run.promises)
+    # A stopping worker gives its agents 3 s to leave.
+    run.finish_streams(run.promises, pause=4)
     for node in nodes:
         assert node.server.wait(DEADLINE) == 0, node.server.tail()
         site.forget(node)
@@ -135,7 +148,7 @@ def restore(run):
     in_parallel(site.forget, site.nodes)
     site.set_up(home, "restore", site.folder / "backup")
     for name in lost:
-        site.api.send("DELETE", f"nodes/{name}")
+        site.api("DELETE", f"nodes/{name}", also=[404, 409])
     site.join(site.edge)
     site.far = site.join(site.spare)
 

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 import enum
 import random
+import socket
 import ssl
-import time
 from dataclasses import dataclass, replace
 
 from peer import http1
@@ -15,7 +15,7 @@ from support.joined import DEADLINE, DOMAIN
 from support.logins import WEBSOCKET
 
 CLOSED = 0  # in place of a status: the connection ended without an answer
-CONTENT = random.Random(1).randbytes(3_000_000)
+CONTENT = random.Random(1).randbytes(1_500_000)
 
 
 class NotYet(AssertionError):
@@ -64,6 +64,20 @@ async def start_service(name):
     return await asyncio.start_server(serve, "127.0.0.1", 0)
 
 
+class NarrowConnection(Connection):
+    """With small segments and a small window, the kernels buffer at most about 300 kB for it."""
+
+    def __init__(self, address, timeout, source):
+        self.socket = socket.socket()
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1_000)
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16_384)
+        self.socket.settimeout(timeout)
+        self.socket.bind((source or "", 0))
+        self.socket.connect(address)
+        self.timeout = timeout
+        self.buffer = b""
+
+
 @dataclass(frozen=True)
 class Visit:
     """A request. The services speak HTTP on TCP streams too."""
@@ -81,8 +95,8 @@ class Visit:
     def but(self, *headers, **fields):
         return replace(self, headers=(*self.headers, *headers), **fields)
 
-    def connect(self, node, **options):
-        client = Connection((node.host, self.port or node.cluster.port), DEADLINE, source=self.source, **options)
+    def connect(self, node, kind):
+        client = kind((node.host, self.port or node.cluster.port), DEADLINE, source=self.source)
         if self.tls:
             name = f"forward.{DOMAIN}" if self.tcp_endpoint else self.host
             client.socket = self.tls.wrap_socket(client.socket, server_hostname=name, suppress_ragged_eofs=False)
@@ -101,10 +115,10 @@ class Visit:
         client.send("\r\n".join([*lines, "", ""]).encode() + self.body)
         return client.read_response(**options)
 
-    def open(self, node, receive_buffer=None, **options):
+    def open(self, node, kind=Connection, **options):
         """Returns the answer, and its connection."""
         with contextlib.ExitStack() as stack, contextlib.suppress(ConnectionError, EOFError, ssl.SSLError):
-            client = stack.enter_context(self.connect(node, receive_buffer=receive_buffer))
+            client = stack.enter_context(self.connect(node, kind))
             answer = self.send(client, **options)
             stack.pop_all()
             return answer, client
@@ -145,7 +159,7 @@ class Fate(enum.Enum):
 class Held:
     """A visitor's connection that stays open during a transition."""
 
-    is_slow = False
+    is_last_to_leave = False
 
     def __init__(self, visit, node, status, **options):
         self.visit = visit
@@ -164,7 +178,7 @@ class Held:
         """After its promise has come into force."""
 
     def finish(self):
-        """When the other visitors have left."""
+        """Before the visitor leaves."""
 
     def close(self):
         if self.client:
@@ -208,15 +222,12 @@ class IdleStranger(Held):
 class SlowDownload(Held):
     """The service has sent everything and has closed, but the visitor has read only the head."""
 
-    is_slow = True
-
-    def __init__(self, visit, node, size):
-        super().__init__(visit.but(target=f"/bytes/{size}"), node, 200, receive_buffer=16_384, on_head=lambda _: "stop")
+    def __init__(self, visit, node, size, is_last_to_leave=False):
+        super().__init__(visit.but(target=f"/bytes/{size}"), node, 200, kind=NarrowConnection, on_head=lambda _: "stop")
         self.size = size
+        self.is_last_to_leave = is_last_to_leave
 
     def finish(self):
-        # A process that thinks it has nothing left to do gets time to end.
-        time.sleep(0.3)
         received = bytearray()
         while len(received) < self.size and (data := self.client.read()):
             received += data

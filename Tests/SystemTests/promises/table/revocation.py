@@ -82,8 +82,9 @@ class RevokedInFile(Revocation):
     """The other nodes copy the line."""
 
     def revoke(self):
-        path = self.site.home.state / "revoked.yaml"
+        path = self.site.revocation_list(self.site.home)
         with file_lock:
+            self.site.revoked_ids.append(jti_of(self.credential))
             replace_file(path, f"{path.read_text().replace('[]', '')}\n- jti: {jti_of(self.credential)}\n")
 
 

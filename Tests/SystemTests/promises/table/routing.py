@@ -63,7 +63,7 @@ class ClaimedHost(Claim):
             super().check(node)
         else:
             # The operator's claim is held, and still leads to its endpoint.
-            self.site.api.send("DELETE", f"claims/{self.claimed.host}")
+            self.site.api("DELETE", f"claims/{self.claimed.host}", also=[404])
             soon(self.claimed.ask(node).status == 404, "the host still leads somewhere")
 
 
@@ -103,7 +103,8 @@ class HeldClaim(Promise):
         self.owner.tunnel(self.owner.endpoint(f"shop-{self.place.value}"), self.offer).served(self.site.home)
 
     def lift(self):
-        soon(self.site.api.send("DELETE", f"claims/{self.offer.removeprefix('host=')}").status == 200, "the claim is still active")
+        answer = self.site.api("DELETE", f"claims/{self.offer.removeprefix('host=')}", also=[409])
+        soon("error" not in answer, answer)
 
     def check(self, node):
         # While it is lifted, the rival gets the host. So the next claim takes another one.

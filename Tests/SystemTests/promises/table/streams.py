@@ -8,14 +8,15 @@ from ..visits import CONTENT, SlowDownload
 
 @promise
 class SlowReader(Promise):
-    """There is nothing to lift. The small download fits into the kernel's buffers, and the large one waits in the programs."""
+    """There is nothing to lift. The small download's end waits in a worker's queue, and the large one's at the service."""
 
     def check(self, node):
         assert self.visit.but(target="/bytes/100000").served(node).body == CONTENT[:100_000]
 
     def hold(self, node):
         if self.is_in_force:
-            yield SlowDownload(self.visit, node, 200_000)
+            # A TCP stream that is still open would keep a stopping worker for the others.
+            yield SlowDownload(self.visit, node, 380_000, is_last_to_leave=self.protocol == "http")
             yield SlowDownload(self.visit, node, len(CONTENT))
 
 
