@@ -6,6 +6,7 @@ import pytest
 from peer.http1 import wait_until
 from support.api import admin_of
 from support.domain import DEADLINE, Laptop, new_site, succeeds  # noqa: F401
+from support.tokens import bearer, token
 
 
 def write(site, text):
@@ -17,11 +18,11 @@ def write(site, text):
 def test_entries_may_follow_the_empty_list(new_site, program, tmp_path, start):
     site, laptop = new_site(), Laptop(tmp_path, program)
     path = site.state / "revoked.yaml"
-    token = site.invite("kim")
+    invite = site.invite("kim")
     site.invite("joe")
-    assert laptop.log_in(site, token).returncode == 0
+    assert laptop.log_in(site, invite).returncode == 0
     write(site, (start or path.read_text()) + "- sub: kim\n")
-    wait_until(lambda: "revoked" in laptop.log_in(site, token).stderr, DEADLINE)
+    wait_until(lambda: "revoked" in laptop.log_in(site, invite).stderr, DEADLINE)
 
     succeeds("server", "invite", "joe", "--revoke", "--server.state-dir", site.state)
     wait_until(lambda: "[" not in path.read_text(), DEADLINE, "a rewritten list")
@@ -41,3 +42,25 @@ def test_an_invalid_list_is_a_problem_until_it_is_fixed(new_site):
         wait_until(lambda reason=reason: reason in problems(), DEADLINE)
     write(site, "[]\n")
     wait_until(lambda: "revoked.yaml" not in problems(), DEADLINE)
+
+
+def test_revocations_of_the_api_outlast_a_change_of_the_file(new_site, tmp_path):
+    """The server soon copies them into the new file, so only a request right after the reload would find a gap."""
+    config = tmp_path / "server.yaml"
+    config.write_text("{}")
+    site = new_site("--config.path", config)
+    api = admin_of(site)
+    api("POST", "rules", {"match": "wiki", "require_token": True})
+    api("POST", "revocations", {"sub": "kim", "tenant": "*"})
+    key = (site.state / "clients.key").read_text().strip()
+
+    def status_for(holder):
+        return site.get("wiki", headers=bearer(token(key, sub=holder))).status
+
+    wait_until(lambda: status_for("kim") == 401, DEADLINE)
+    for name in "first.yaml", "second.yaml", None:
+        if name:
+            (site.state / name).write_text("[]\n")
+        config.write_text(f"server.revoked_tokens_file: {site.state / name}" if name else "{}")
+        succeeds("server", "reload", *site.control)
+        assert (status_for("kim"), status_for("joe")) == (401, 502)

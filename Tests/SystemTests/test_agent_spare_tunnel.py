@@ -9,6 +9,7 @@ import pytest
 from peer.http1 import wait_until
 from programs import SLOW, kill, metric
 from support.fast_clock import clock  # noqa: F401
+from support.ports import free_port
 from support.reload import changed
 
 DEADLINE = 30 * SLOW
@@ -46,3 +47,19 @@ def test_a_spare_tunnel_warns_once_and_waits_until_its_partner_leaves(clock, new
     agent.wait_log("^connected$", after=mark)
     # Only the spare tunnel is refused, and it tries often again.
     wait_until(lambda: len(agent.logged("connect failed", after=mark)) >= 3, DEADLINE, agent.tail)
+
+
+@pytest.mark.parametrize("was_connected", [False, True])
+def test_no_tunnel_is_spare_while_all_are_down(clock, new_node, real_agent, endpoint, was_connected):
+    node = new_node(workers=1, tls=True, ports=(0, free_port(), 0))
+    if not was_connected:
+        node.kill()
+    agent = real_agent(node.upstream, "http", endpoint, 1, "--connect.redundancy", 2, "--log.level", "debug", wait=was_connected)
+    if was_connected:
+        node.kill()
+        agent.wait_log("connection to server lost")
+    mark = agent.mark()
+    clock.run(720, step=15)
+    failures = wait_until(lambda: len(lines := agent.logged("connect failed", after=mark)) >= 10 and lines, DEADLINE, agent.tail)
+    assert {line["level"] for line in failures} == {"warn"}
+    assert not [line for line in failures if line["backoff"].startswith("2m")]
