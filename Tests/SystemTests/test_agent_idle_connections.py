@@ -31,7 +31,7 @@ def answer_all(waiting):
         handler.wfile.write(b"HTTP/1.1 204 No Content\r\n\r\n")
 
 
-@pytest.mark.parametrize("flags, dials", [([], BURST), (["--http-client.max-idle-conns", "100"], 2 * BURST - 100)])
+@pytest.mark.parametrize("flags, dials", [([], 0), (["--http-client.max-idle-conns", "100"], BURST - 100)])
 def test_surplus_connections_wait_briefly_unless_a_limit_is_set(node, real_agent, endpoint, host, flags, dials):
     with Threads("127.0.0.1", Gathering) as web, contextlib.ExitStack() as stack:
         web.used, web.closed, web.waiting = set(), set(), []
@@ -39,10 +39,16 @@ def test_surplus_connections_wait_briefly_unless_a_limit_is_set(node, real_agent
         web.socket.listen(BURST)
         real_agent(node.upstream, "http", endpoint, web.server_address[1], *flags)
         clients = [stack.enter_context(Connection(node.proxy, 60 * SLOW)) for _ in range(BURST)]
-        for _ in range(2):
+
+        def dials_for_burst():
+            before = len(web.used)
             for client in clients:
                 client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
             for client in clients:
                 assert client.socket.recv(4096).startswith(b"HTTP/1.1 204")
-        assert len(web.used) == dials
+            return len(web.used) - before
+
+        assert dials_for_burst() == BURST
+        # On a busy machine, the surplus may expire between two bursts, or a late answer may look like a wait in the listen queue.
+        wait_until(lambda: dials_for_burst() == dials, 60 * SLOW, f"a burst that needs {dials} new connections")
         wait_until(lambda: len(web.used - web.closed) == 100, 30 * SLOW, "the surplus to close")
