@@ -121,7 +121,7 @@ def test_an_agents_data_connections_leave_no_route_behind(clusters, program, ser
     getattr(agent, end)()
     wait_until(lambda: not metric(holder, "piko_direct_connections"), DEADLINE, "the closes")
     # An empty pool that waits for new connections stays for five seconds.
-    wait_until(lambda: not endpoints(other, holder.id), 2.25 * SLOW, "the route's end")
+    wait_until(lambda: not endpoints(other, holder.id), 3.5 * SLOW, "the route's end")
     restarted = program(*words, *connect_flags(other.upstream))
     wait_served(other)
     assert not restarted.logged("another agent already serves")
