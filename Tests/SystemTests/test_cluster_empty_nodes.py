@@ -2,7 +2,6 @@
 # ruff: noqa: F811
 
 import json
-import re
 import socket
 import subprocess
 import time
@@ -47,7 +46,7 @@ def needs_key(node):
 
 
 def has_met(node, other):
-    """Waits until the node's pull has failed, and it has had the other's announcement for some seconds."""
+    """Waits until the node's pull has failed for some seconds, and it has the other's announcement."""
     node.wait(lambda: "//holds" in node.ask_admin(f"/status/gossip/nodes/{other.name}").body.decode())
     node.wait_problem("it has other keys")
 
@@ -350,9 +349,10 @@ def test_an_empty_node_in_a_mixed_cluster(machines, older):
 def test_the_note_of_a_node_that_was_rolled_back_closes_nobody(machines):
     stray, _ = machines.pair()
     stray.add_rule()
-    stray.wait(lambda: re.search("//holds 2", stray.ask_admin("/status/gossip/nodes/local").body.decode()))
-    machines["b"].server.stop()
+    stray.wait(lambda: "//holds 2" in stray.ask_admin("/status/gossip/nodes/local").body.decode())
     stray.succeeds("server", "upgrade", "--binary", built(VERSION_0_10_0) / "piko")
+    # Its own announcement would close the new node.
+    machines["b"].server.stop()
     node = machines["c"].start(WRONG, join="c").wait_ready()
     node.list_peers("ac")
     node.succeeds("server", "reload")
