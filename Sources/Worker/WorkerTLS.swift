@@ -63,7 +63,8 @@ final class WorkerTLS {
         engine = TLSEngine(loop)
         engine.handshakeDone = { session in telemetry.handshakeDone(isResumed: session.isResumed) }
         engine.handshakeFailed = { text, channel in
-            telemetry.handshakeFailed(text, peer: channel.peer, isServer: channel.isServer, hasSent: channel.hasHeardPeer)
+            let peer = channel.client ?? channel.peer
+            telemetry.handshakeFailed(text, peer: peer, isServer: channel.isServer, hasSent: channel.hasHeardPeer)
         }
         _ = configure(config)
     }

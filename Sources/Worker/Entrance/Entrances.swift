@@ -188,6 +188,7 @@ final class Entrances {
             let attachment = stream.attachment.take()
             let channel = try? TLSChannel(tls.engine, over: stream, context: context, early: rest.span, handshakeLimit: limit ?? time)
             channel?.attachment = attachment
+            channel?.client = SocketAddress(encoded: arrival.peer.bytes.span)
             done(channel, arrival, ByteBuffer())
         }
     }
