@@ -104,6 +104,8 @@ final class Node {
         // The ledger needs the ID that `formers` gives a new file.
         tenants, formers, absent, ledger, guards,
         NewerAccess(guards: guards, owners: ownerTable, tenants: tenants),
+        ListenerNotes(
+            parts.loop, registry: registry, agents: memory.agents, reporter: reporter, readiness: readiness, cluster: currentCluster),
         CapabilityWatch(records: parts.records) { [unowned self] in features.flatMap { $0.capabilityUses } },
         ExposedTenants(lifecycle: lifecycle, reporter: reporter) { [leases] in leases.facts.tlsEndpoints },
         tokens, keyChange, events, commands,

@@ -334,7 +334,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         }
         if let gate = service.settings.gate, !withHeadBytes({ gate.admits(head, $0) }) {
             var body = ByteBuffer()
-            ErrorBody.write("user name or password missing or wrong", into: &body)
+            ErrorBody.write("user name and password, or API key, missing or wrong", into: &body)
             return respond(status: 401, contentType: "application/json", fields: BasicCredentials.challenge, body: body.span)
         }
         if !isReplay, let gate = listener.settings.link {
@@ -372,6 +372,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private func serve() {
         var edits = listener.settings.origin.flatMap { origin in withHeadBytes { origin.edits(head, $0) } }
         if listener.settings.link != nil { edits = withHeadBytes { [edits] in LinkCookie.removing(head, $0, besides: edits) } }
+        if let gate = service.settings.gate { edits = withHeadBytes { [edits] in gate.removingKeys(head, $0, besides: edits) } }
         if let visitor { edits = VisitorAddress.edits(naming: visitor, head, besides: edits) }
         if edits != nil { ExchangeRules.edit(self, edits) }
         if let routes = listener.routes { return follow(routes) }

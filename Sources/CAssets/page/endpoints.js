@@ -248,6 +248,7 @@ $("change-rule").addEventListener("click", () => {
     send(values) {
       const settings = ruleSettings(values, rule.match, rule);
       if (settings.allow_email.length || settings.allow_domain.length) settings.provider = rule.provider;
+      settings.affinity = rule.affinity;
       return api("PUT", `rules/${encodeURIComponent(rule.match)}`, settings);
     },
   });

@@ -242,6 +242,7 @@ struct TenantOperations: OperationSource {
         var plan = Plan(tenant: tenant, result: try store.stored.check(config, in: store.intended))
         let former = isNew ? file : try? old.config()
         try owners.check(config, replacing: former, among: plan.result.owners)
+        if config.endpoints.setAffinity, former?.endpoints.setAffinity != true { try records.roster.require(.affinity, for: "endpoints") }
         if let former { plan.warnings = EmptiedAllowLists.warnings(from: former, to: config) }
         if isNew {
             plan.changes = [tenant.copy] + TenantSuccession.arrival(of: config, in: records.map)

@@ -106,7 +106,7 @@ final class GuardTable: NodeFeature {
         next += Set(formers.closed.keys).union(absent.closed.keys.map(OwnerName.tenant)).sorted().map(Self.closing)
         lacksRecords = parts.records.standing.isClosed || lacksRecords && shared.failure == nil && !shared.areInForce
         if parts.records.standing.areRulesLost || lacksRecords { next.insert(Self.lossClosure, at: 0) }
-        next.removeAll { !$0.entries.contains(where: \.isGuard) }
+        next.removeAll { !$0.entries.contains(where: \.isGuard) && $0.affinity == nil }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
         fields += contested.flatMap { tenant in (tenant.overrides?.rivals ?? [:]).keys.map { "\($0) of the tenant \(tenant.name)" } }

@@ -128,6 +128,7 @@ struct RuleOperations: OperationSource {
         }
         if added.options.contains(.withoutTenant) { try records.roster.require(.access, for: "without_tenant") }
         if added.options.contains(.namesProvider) { try records.roster.require(.access, for: "provider") }
+        if added.rule.affinity != nil { try records.roster.require(.affinity, for: "affinity") }
         guard !isNew || records.map.count(of: .rule) < Self.countMax else {
             throw Refusal(.conflict, "there are \(Self.countMax) rules already; merge some with *")
         }

@@ -25,6 +25,8 @@ final class Registry {
     var localCountChanged: (_ endpoint: String, _ count: UInt32) -> Void = { _, _ in }
     /// Told when an endpoint's agents may have changed, at any node.
     var agentsChanged: (_ endpoint: String) -> Void = { _ in }
+    /// The listeners of an endpoint with affinity, if it has several.
+    var listeners: (_ endpoint: String) -> ListenerList? = { _ in nil }
     /// Told when other nodes came, went, or have another address.
     var nodesChanged: ([RemoteNode]) -> Void = { _ in }
 
@@ -107,6 +109,9 @@ final class Registry {
         }
     }
 
+    /// `listeners` has another answer for the endpoint.
+    func listenersChanged(_ endpoint: String) { tellWorkers(.agents, of: endpoint, version: routes.noteRemoteChange()) }
+
     private func tellCount(_ endpoint: String, before: UInt32) {
         let count = routes.localCount(endpoint)
         if count != before { localCountChanged(endpoint, count) }
@@ -137,6 +142,7 @@ final class Registry {
         var fields = ControlFields()
         if answer.wasLostInDrain { fields.set(.lostInDrain, bytes: []) }
         if takesStranded, !answer.isServed(reachableBy: routes.remote) { fields.set(.stranded, bytes: []) }
+        if let list = listeners(endpoint) { fields.set(.listeners, bytes: list.bytes) }
         link.send(answer.message, fields: fields)
     }
 
