@@ -356,19 +356,23 @@ static void measure(double planned) {
            latencies[kept / 2], latencies[kept * 99 / 100]);
 }
 
-static const char *long_cookie(void) {
+// `last` follows the usual cookies.
+static const char *long_cookie(const char *last) {
     static char cookie[LONG_COOKIE_BYTES + 1] = "theme=dark; consent=1; session=";
     for (size_t index = strlen(cookie); index < LONG_COOKIE_BYTES; index += 1) cookie[index] = (char)('a' + random() % 26);
+    size_t length = strlen(last);
+    require(length < LONG_COOKIE_BYTES / 2, "the cookie is too long");
+    if (length > 0) snprintf(cookie + LONG_COOKIE_BYTES - length - 2, length + 3, "; %s", last);
     return cookie;
 }
 
 int main(int count, char **words) {
-    require(count == 7 || count == 9, "usage: browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]");
-    bool has_domain = count == 9;
+    bool has_domain = count == 9 || count == 10;
+    require(count == 7 || has_domain, "usage: browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN [COOKIE]]");
     if (has_domain) {
         prefix = words[7];
         domain = words[8];
-        headers[COOKIE_HEADER][1] = long_cookie();
+        headers[COOKIE_HEADER][1] = long_cookie(count == 10 ? words[9] : "");
     }
     bool is_slow = strcmp(words[2], "slow") == 0;
     if (is_slow) http2_path = "/slow/bytes/4096";
