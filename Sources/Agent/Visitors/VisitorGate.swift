@@ -1,4 +1,4 @@
-// HTTP basic authentication (RFC 7617).
+// The password guard: basic authentication (RFC 7617) for people, and USER:PASSWORD as an API key for programs.
 
 internal import PikoConfig
 internal import PikoCrypto
@@ -56,9 +56,40 @@ final class VisitorGate {
 
     func admits(_ head: Head, _ bytes: Span<UInt8>) -> Bool {
         if allowsPreflight, head.isPreflight(bytes) { return true }
-        guard head.count(of: .authorization) == 1, let value: Range<Int> = head.firstValue(of: .authorization),
-            let given: BasicCredentials = BasicCredentials(String(decoding: [UInt8](copying: bytes.extracting(value)), as: UTF8.self))
-        else { return false }
+        let keyFields: [HeaderField] = Self.keyFields(head, bytes)
+        if keyFields.count == 1, isKey([UInt8](copying: bytes.extracting(keyFields[0].value))[...]) { return true }
+        guard head.count(of: .authorization) == 1, let value: Range<Int> = head.firstValue(of: .authorization) else { return false }
+        let authorization: [UInt8] = [UInt8](copying: bytes.extracting(value))
+        guard let given: BasicCredentials = BasicCredentials(String(decoding: authorization, as: UTF8.self)) else {
+            return isBearerKey(authorization)
+        }
         return passwords[given.user]?.matches(given.password) == true
+    }
+
+    /// Keeps API keys from the service. Basic credentials and the application's own tokens pass on.
+    func removingKeys(_ head: Head, _ bytes: Span<UInt8>, besides others: FieldEdits?) -> FieldEdits? {
+        var found: [HeaderField] = Self.keyFields(head, bytes)
+        for field in head.fields where field.known == .authorization && isBearerKey([UInt8](copying: bytes.extracting(field.value))) {
+            found.append(field)
+        }
+        if found.isEmpty { return others }
+        var edits: FieldEdits = others ?? FieldEdits()
+        edits.dropped = Set(edits.dropped + found.map { $0.name.lowerBound }).sorted()
+        return edits
+    }
+
+    private static func keyFields(_ head: Head, _ bytes: Span<UInt8>) -> [HeaderField] {
+        head.fields.filter { equalsIgnoringCase(bytes, $0.name, "x-piko-password") }
+    }
+
+    private func isBearerKey(_ authorization: [UInt8]) -> Bool {
+        let scheme: Range<Int> = 0..<min(authorization.count, "bearer ".utf8.count)
+        guard equalsIgnoringCase(authorization.span, scheme, "bearer ") else { return false }
+        return isKey(authorization[scheme.upperBound...].drop { $0 == UInt8(ascii: " ") })
+    }
+
+    private func isKey(_ key: ArraySlice<UInt8>) -> Bool {
+        guard let colon: Int = key.firstIndex(of: UInt8(ascii: ":")) else { return false }
+        return passwords[String(decoding: key[..<colon], as: UTF8.self)]?.matches(Array(key[(colon + 1)...])) == true
     }
 }

@@ -57,7 +57,7 @@ package enum LoginCommands {
         ],
         [
             ArgumentSpec(name: "--secret-link DURATION", help: "Admit only visitors who have the link, for a time such as 1d."),
-            ArgumentSpec(name: "--basic-auth USER:PASSWORD", help: "Ask visitors for a password."),
+            ArgumentSpec(name: "--basic-auth USER:PASSWORD", help: "Ask visitors for a password, and programs for it as their API key."),
             ArgumentSpec(name: "--allow-email EMAIL", help: "Admit only this person, after a login. Also: --allow-domain."),
             ArgumentSpec(name: "--allow-ip BLOCK", help: "Admit only these addresses."),
             ArgumentSpec(name: "--host HOST", help: "Use a custom domain, if your token permits it."),

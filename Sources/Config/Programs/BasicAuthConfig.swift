@@ -56,7 +56,10 @@ public struct BasicAuthConfig: Equatable, Sendable {
                 "basic_auth", \.basicAuth.credentials, placeholder: "USER:PASSWORD", traits: .password,
                 check: { $0.isEmpty ? ifEmpty : !$0.hasPrefix(":") && $0.dropLast().contains(":") ? nil : "is not USER:PASSWORD" },
                 isSecret: true, isGuard: !asFlags,
-                "Ask visitors for this user name and password. Other users of this machine can see flags, so prefer basic_auth_file."),
+                """
+                Ask visitors for this user name and password. Programs send USER:PASSWORD as their API key. Other users of this \
+                machine can see flags, so prefer basic_auth_file.
+                """),
             Setting(
                 "basic_auth_file", \.basicAuth.file, placeholder: "FILE", check: { $0.isEmpty ? ifEmpty : nil }, isGuard: !asFlags,
                 "Ask visitors for a password, and check it against the hashes in this file. piko agent password writes its lines."),

@@ -26,7 +26,8 @@ public struct HTTPError: Error, Sendable, CustomStringConvertible {
     static func malformed(_ reason: StaticString) -> HTTPError { HTTPError(status: 400, reason: reason) }
 
     /// The 504 of each time limit, which names its setting.
-    public static let serverTimeout = timeout("no response within the server's proxy.timeout")
+    public static let serverTimeout = timeout(
+        "no response within the server's proxy.timeout; only its operator can raise that, for one endpoint with timeout in a rule")
     public static let listenerTimeout = timeout("no response within the timeout of the agent's listener (--timeout)")
     public static let connectTimeout = timeout("no connection to the service within the timeout of the agent's listener (--timeout)")
     public static let routingTimeout = timeout("no agent took the request within the server's proxy.timeout")

@@ -18,6 +18,7 @@ from ._server import URL
 from ._session import Stream
 
 DIAL_SECONDS = 10
+KEY_FIELD = "x-piko-password"
 CHALLENGE = ("WWW-Authenticate", 'Basic realm="piko", charset="UTF-8"')
 
 
@@ -59,7 +60,7 @@ class HTTPService(TCPService):
             raise ValueError("basic auth needs USER:PASSWORD; leave it out if visitors need no password")
         if host_header is not None and not re.fullmatch(r"[\w.:\[\]-]+", host_header, re.ASCII):
             raise ValueError("the host header must be rewrite, or a host such as localhost:3000")
-        self._credentials = base64.b64encode(basic_auth.encode()) if basic_auth else None
+        self._credentials = basic_auth.encode() if basic_auth else None
         self._rewrites_origin = host_header == "rewrite"
         self._host = self.address.authority if self._rewrites_origin else host_header
         self._advice = HostAdvice()
@@ -69,7 +70,7 @@ class HTTPService(TCPService):
     async def serve(self, stream: Stream) -> None:
         exchange = Exchange(self, stream, await Head.read(stream, REQUEST_LINE))
         if not self._admits(exchange.request):
-            await exchange.refuse(401, "user name or password missing or wrong", CHALLENGE)
+            await exchange.refuse(401, "user name and password, or API key, missing or wrong", CHALLENGE)
         else:
             try:
                 connection = await self._dial(stream)
@@ -85,11 +86,25 @@ class HTTPService(TCPService):
     def _admits(self, request: Head) -> bool:
         if self._credentials is None:
             return True
-        scheme, _, given = request.get("Authorization").partition(" ")
-        return scheme.lower() == "basic" and hmac.compare_digest(given.strip().encode(), self._credentials)
+        authorization = request.get("Authorization")
+        if self._is_key(request.get(KEY_FIELD)) or self._is_bearer_key(authorization):
+            return True
+        scheme, _, given = authorization.partition(" ")
+        return scheme.lower() == "basic" and hmac.compare_digest(given.strip().encode(), base64.b64encode(self._credentials))
+
+    def _is_key(self, value: str) -> bool:
+        return self._credentials is not None and hmac.compare_digest(value.encode("latin-1"), self._credentials)
+
+    def _is_bearer_key(self, authorization: str) -> bool:
+        scheme, _, given = authorization.partition(" ")
+        return scheme.lower() == "bearer" and self._is_key(given.lstrip(" "))
 
     def adapt_request(self, request: Head) -> Head:
         head = Head(request.line, list(request.fields))
+        if self._credentials:
+            # Basic credentials and the application's own tokens pass on.
+            head.remove(KEY_FIELD)
+            head.fields = [(name, value) for name, value in head.fields if name.lower() != "authorization" or not self._is_bearer_key(value)]
         head.replace("Connection", "Upgrade" if head.get("Upgrade") else "close")
         if self._host:
             if self._rewrites_origin:
