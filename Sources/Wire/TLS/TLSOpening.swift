@@ -8,6 +8,8 @@ public struct TLSOpening: Sendable {
         /// Drop `requestBytes` bytes, send this byte, and call `next` again.
         case answer(UInt8)
         case hello(ClientHello)
+        /// The first bytes are a CancelRequest of Postgres. Most of its clients send that without TLS.
+        case cancel(length: Int)
     }
 
     /// Postgres' SSLRequest, and the answer that accepts it.
@@ -15,6 +17,9 @@ public struct TLSOpening: Sendable {
     public static let sslAccepted = UInt8(ascii: "S")
     public static let requestBytes = 8
     private static let gssRequest: [UInt8] = [0, 0, 0, 8, 4, 210, 22, 48]
+    private static let cancelCode: [UInt8] = [4, 210, 22, 46]
+    /// Protocol 3.2 allows a secret key of up to 256 bytes.
+    private static let cancelLengths = 16...268
 
     /// Whether the client sent an SSLRequest. Its service expects one too.
     public private(set) var isPostgres = false
@@ -36,6 +41,17 @@ public struct TLSOpening: Sendable {
             }
             if matched == bytes.count { return .needMore }
         }
+        if !requests.isEmpty, let step = Self.readCancel(bytes) { return step }
         return try reader.read(bytes).map(Step.hello) ?? .needMore
+    }
+
+    /// Nil if the bytes are no start of a CancelRequest.
+    private static func readCancel(_ bytes: Span<UInt8>) -> Step? {
+        for index in 0..<min(bytes.count, 2) where bytes[index] != 0 { return nil }
+        guard bytes.count >= 4 else { return .needMore }
+        let length = Int(bytes[2]) << 8 | Int(bytes[3])
+        guard cancelLengths.contains(length) else { return nil }
+        for index in 4..<min(bytes.count, requestBytes) where bytes[index] != cancelCode[index - 4] { return nil }
+        return bytes.count < length ? .needMore : .cancel(length: length)
     }
 }

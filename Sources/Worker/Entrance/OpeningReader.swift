@@ -16,6 +16,8 @@ final class OpeningReader: ChannelDelegate {
     /// The stream is still open in all cases but `ended`.
     enum Outcome {
         case hello(ClientHello, isPostgres: Bool)
+        /// The input starts with a CancelRequest of Postgres.
+        case cancel(length: Int)
         case badHello(ClientHelloError)
         case head(Head)
         case badHead(HTTPError)
@@ -91,6 +93,7 @@ final class OpeningReader: ChannelDelegate {
                 switch step {
                 case .needMore: return nil
                 case .hello(let hello): return .hello(hello, isPostgres: state.isPostgres)
+                case .cancel(let length): return .cancel(length: length)
                 case .answer(let byte):
                     input.consume(TLSOpening.requestBytes)
                     let answer: [UInt8] = [byte]

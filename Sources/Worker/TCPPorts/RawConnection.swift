@@ -24,6 +24,8 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         case hopping(Channel)
         /// Waits for Postgres to accept the SSLRequest.
         case greeting(Channel)
+        /// Waits for Postgres to close after a CancelRequest.
+        case cancelling(PostgresCancel)
         case moving(to: UInt32)
         case over
     }
@@ -97,7 +99,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     var keptBytes: Int { client.early.count }
 
     var needs: RouteNeeds {
-        let isMovable = client.channel is Stream && request.visit?.policy.pinsClient != true
+        let isMovable = client.channel is Stream && !target.isCancel && request.visit?.policy.pinsClient != true
         return RouteNeeds(
             isTCP: true, becomesStream: true, mayLeaveTLS: mayLeaveTLS, isRepeatable: true, isRetry: summary.attempts > 0,
             isMovable: isMovable)
@@ -221,9 +223,25 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
 
     func join(_ service: StreamConnection.End) {
         hasLeftTLS = service.hasLeftTLS
+        if target.isCancel { return cancel(at: service) }
         guard target.isPostgres else { return carry(service) }
         state = .greeting(service.channel)
         if service.early.isEmpty, !service.hasEnded { ask(service.channel, TLSOpening.sslRequest) } else { fail(Self.noPostgresTLS) }
+    }
+
+    private func cancel(at service: StreamConnection.End) {
+        state = .cancelling(PostgresCancel(client.early, to: service.channel) { [unowned self] in cancelled() })
+        timer?.schedule(after: PostgresCancel.timeMax)
+        if service.hasEnded { fail(HTTPError(status: 502, reason: "upstream unreachable", cause: .serviceDisconnected)) }
+    }
+
+    private func cancelled() {
+        summary.status = 101
+        port.telemetry.accessLog.connection(entry, requestID: [])
+        client.channel.close()
+        router.close()
+        request.giveBack(port)
+        leave(isOpen: false)
     }
 
     private static let noPostgresTLS = HTTPError(status: 502, reason: "the service refused Postgres' SSLRequest", cause: .invalidResponse)
@@ -284,6 +302,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         switch state {
         case .over: return
         case .hopping(let channel), .greeting(let channel): channel.abort()
+        case .cancelling(let cancel): cancel.giveUp()
         case .securing, .routing, .moving: break
         }
         client.channel.abort()

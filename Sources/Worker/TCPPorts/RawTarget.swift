@@ -10,6 +10,8 @@ struct RawTarget: Equatable {
     let endpoint: String
     /// Whether we have answered the client's SSLRequest, so that its service still needs one.
     var isPostgres = false
+    /// Whether the client's early bytes are a CancelRequest, and nothing else may pass. Such a client never moves to a sibling.
+    var isCancel = false
 
     init(_ endpoint: String, isPostgres: Bool = false) {
         self.endpoint = endpoint

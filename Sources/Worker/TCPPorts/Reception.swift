@@ -47,6 +47,7 @@ final class Reception {
     private var redirect: HTTPSRedirect
     /// For connections of a shared port whose role is not known yet.
     private var unsorted: EntranceRules
+    private var nextCancelWarning = Instant(nanoseconds: 0)
 
     private static let redirectLimits = HeadLimits(bytesMax: 32_768)
     /// Where only steering wants the ClientHello: how long to wait for it, and then for the handshake.
@@ -199,7 +200,7 @@ final class Reception {
             let peer = SocketAddress(encoded: arrival.peer.bytes.span)
             port.telemetry.handshakeFailed("the connection ended in the TLS handshake", peer: peer, isServer: true, hasSent: !input.isEmpty)
             port.connections.notServed(.proxy)
-        case .badHello, .timedOut, .ended: failed(stream, arrival, outcome, hasSent: !input.isEmpty)
+        case .cancel, .badHello, .timedOut, .ended: failed(stream, arrival, outcome, hasSent: !input.isEmpty)
         }
     }
 
@@ -311,7 +312,9 @@ final class Reception {
 
     /// Ends TLS here. It reads the ClientHello first, so that Postgres clients get their answer.
     private func terminate(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget, at tcp: TCPPortConfig, input: consuming ByteBuffer) {
-        readHello(stream, arrival, input: input) { [self] hello, _, input in
+        // A client without TLS can show no certificate.
+        let cancelsAt = tcp.tls.clientAuthorities.isEmpty ? target : nil
+        readHello(stream, arrival, input: input, cancelsAt: cancelsAt) { [self] hello, _, input in
             // Browsers send a host's cookies to all its ports, and the server's certificate covers other owners' hosts.
             let browsedHost = tcp.route == .agents && hello.offersHTTP ? hello.serverName : nil
             if let host = browsedHost, ServerNames(port).isForeign(host, to: target.endpoint) {
@@ -327,14 +330,24 @@ final class Reception {
         }
     }
 
+    /// `cancelsAt`: where a CancelRequest of Postgres goes that comes in place of the ClientHello.
     private func readHello(
-        _ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer, next: @escaping (ClientHello, Bool, consuming ByteBuffer) -> Void
+        _ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer, cancelsAt: RawTarget? = nil,
+        next: @escaping (ClientHello, Bool, consuming ByteBuffer) -> Void
     ) {
         entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: unsorted.headerTime, input: input) {
             [self] outcome, input in
+            if case .cancel(let length) = outcome, let cancelsAt { return passCancel(stream, arrival, cancelsAt, length, input: input) }
             guard case .hello(let hello, let isPostgres) = outcome else { return failed(stream, arrival, outcome, hasSent: !input.isEmpty) }
             next(hello, isPostgres, input)
         }
+    }
+
+    private func passCancel(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget, _ length: Int, input: consuming ByteBuffer) {
+        let packet = Array([UInt8](copying: input.span).prefix(length))
+        var target = target
+        target.isCancel = true
+        RawConnection(port, arrival, target, channel: stream, early: packet.span).start()
     }
 
     private func answerWithRedirect(_ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer) {
@@ -347,7 +360,7 @@ final class Reception {
                 location = redirect.location(head, input.span)
                 challenge = HTTPChallenge(head, input.span, port)
             case .badHead: break
-            case .hello, .badHello, .timedOut, .ended: return failed(stream, arrival, outcome, hasSent: !input.isEmpty)
+            case .hello, .cancel, .badHello, .timedOut, .ended: return failed(stream, arrival, outcome, hasSent: !input.isEmpty)
             }
             var response = ByteBuffer()
             if let challenge {
@@ -369,8 +382,21 @@ final class Reception {
         case .badHello(let error):
             turnAway(stream, arrival, .invalid, error.reason, hasSent: hasSent, alert: error == .notTLS ? [] : ClientHello.decodeError)
         case .timedOut: turnAway(stream, arrival, .timedOut, "no TLS ClientHello or request head in time", hasSent: hasSent)
+        case .cancel: dropCancel(stream, arrival)
         case .hello, .head, .badHead, .ended: port.connections.notServed(.proxy)
         }
+    }
+
+    /// The request has neither a server name nor a certificate. Its client reports success all the same.
+    private func dropCancel(_ stream: Stream, _ arrival: Arrival) {
+        if port.context.loop.now >= nextCancelWarning {
+            nextCancelWarning = port.context.loop.now + .seconds(60)
+            port.telemetry.log.warn(.proxy, "dropped a PostgreSQL cancel request without TLS; its statement goes on") {
+                if let local = stream.local { $0.field("addr", local.description) }
+                $0.field("hint", "use a plain TCP port with PostgreSQL's own TLS, or piko connect (docs/ports.md)")
+            }
+        }
+        turnAway(stream, arrival, .invalid, "a PostgreSQL cancel request without TLS")
     }
 
     private func refuseName(_ stream: Stream, _ arrival: Arrival, _ hello: ClientHello) {

@@ -6,6 +6,7 @@ import os
 import pwd
 import select
 import shutil
+import signal
 import socket
 import subprocess
 import tempfile
@@ -134,6 +135,19 @@ def test_psql(clusters, real_agent, daemon, folder):
             assert [session.ask(question) for session in sessions] == first
             assert all(succeeds(*psql(*way), "-c", "select 1") for way in ways)
         gateway.disturb(check)
+
+    def is_sleeping():
+        question = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
+        return subprocess.check_output([*psql(fixed, "disable"), "-c", question], text=True).strip() == "1"
+    # psql 16 and older send the cancel request without TLS.
+    for way in ways[:3]:
+        with subprocess.Popen([*psql(*way), "-c", "select pg_sleep(600)"], stderr=subprocess.PIPE, text=True) as client:
+            try:
+                wait_until(is_sleeping, 20 * SLOW, "the statement", every=0.2)
+                client.send_signal(signal.SIGINT)
+                assert "canceling statement due to user request" in client.communicate(timeout=20 * SLOW)[1]
+            finally:
+                client.kill()
 
 
 def test_redis(clusters, real_agent, daemon, folder):
