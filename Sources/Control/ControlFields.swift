@@ -36,6 +36,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case stranded = 36
     /// In `routes`, without a value: the endpoint's last agent was at another node that was draining or stopping.
     case lostInDrain = 37
+    /// In `routes`: a `ListenerList`. A worker that knows this field also reads the key `affinity` of a rule.
+    case listeners = 58
     /// A `LoginQuestion` or `LoginAnswer`, in `login`. A worker that knows this field enforces the rules for endpoints.
     case login = 16
     /// `InventoryUpdate`s, in `FeatureRequest.inventory`.

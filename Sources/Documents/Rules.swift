@@ -1,12 +1,13 @@
 // The rules of endpoints.
 
 import PikoBase
-import PikoConfig
+package import PikoConfig
 package import PikoServerSettings
 
 extension GuardList.Source: FieldWord {}
+extension AffinityChoice: FieldWord {}
 
-/// The guards of one pattern. They only restrict.
+/// The guards of one pattern, which only restrict, and its affinity.
 package struct RuleSettings: RequestDocument {
     package var addresses: [String]?
     package var requiresToken: Bool?
@@ -14,6 +15,7 @@ package struct RuleSettings: RequestDocument {
     package var domains: [String]?
     package var provider: String?
     package var isWithoutTenant: Bool?
+    package var affinity: AffinityChoice?
 
     package init() {}
 
@@ -31,8 +33,12 @@ package struct RuleSettings: RequestDocument {
         fields.optional(
             "without_tenant", &isWithoutTenant, flag: "without-tenant BOOL",
             "Leave the endpoints of tenants out. An existing rule keeps its choice unless you give this.")
+        fields.optional(
+            "affinity", &affinity, flag: "affinity MODE", "Keep each client at one agent: by cookie, by address, or off.")
         let guards = requiresToken == true || [addresses, emails, domains].contains { $0?.isEmpty == false }
-        fields.require(guards, field: "match", "has no guard; give allow_ip, require_token, allow_email or allow_domain")
+        fields.require(
+            guards || affinity != nil, field: "match",
+            "has no guard; give allow_ip, require_token, allow_email or allow_domain, or affinity")
     }
 }
 
@@ -63,6 +69,7 @@ package struct RuleDocument: ChangeAnswer {
     package var forwardAuth: String?
     package var provider: String?
     package var isWithoutTenant: Bool?
+    package var affinity: AffinityChoice?
     package var summary = ""
     package var receipt = Receipt()
 
@@ -80,11 +87,18 @@ package struct RuleDocument: ChangeAnswer {
         groups = rule.login.groups
         publicPaths = rule.login.publicPaths
         forwardAuth = rule.hasForwardAuth ? rule.forwardAuth.endpointID : nil
+        summarize(affinity: rule.affinity)
+    }
+
+    private mutating func summarize(affinity: AffinityChoice?) {
+        self.affinity = affinity
         summary = demands.isEmpty ? "no guard" : demands.joined(separator: " and ")
+        if let affinity { summary += " (affinity: \(affinity.rawValue))" }
     }
 
     package init(_ rule: EndpointRule, in list: GuardList) {
         self.init(rule, from: list.source, tenant: list.tenant)
+        summarize(affinity: list.affinity)
         if list.options.contains(.namesProvider) { provider = rule.login.provider }
         guard list.options.contains(.withoutTenant) else { return }
         isWithoutTenant = true
@@ -134,6 +148,7 @@ package struct RuleDocument: ChangeAnswer {
         fields.map("forward_auth", &forwardAuth, "The endpoint that decides on each request.")
         fields.optional("provider", &provider, "Set if an added rule names its provider.")
         fields.optional("without_tenant", &isWithoutTenant, "Set if an added rule leaves the endpoints of tenants out.")
+        fields.optional("affinity", &affinity, "Set if the rule overrides proxy.affinity.")
         fields.map("summary", &summary, "What a visitor needs, in words.")
         receipt.map(&fields)
     }

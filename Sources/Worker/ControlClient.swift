@@ -130,6 +130,7 @@ final class ControlClient: MessageDelegate {
         case .routes(let endpoint, _, let lostFor, let entries, let remote):
             let lostAt = lostFor.map { Instant(nanoseconds: loop.now.nanoseconds &- UInt64($0) * 1_000_000) }
             let (known, waiting) = worker.routes.answered(endpoint, entries, remote: remote, lostAt: lostAt)
+            known.listeners.list = ListenerList(fields)
             known.wasLostInDrain = fields.has(.lostInDrain)
             if worker.routes.isOutdated(known) { known.noteLoss(at: loop.now) }
             worker.streams.routeKnown(known)

@@ -21,7 +21,7 @@ enum RuleCommands {
 
     static let rules = CommandSpec(
         name: "rules", summary: "Protect endpoints, and list who may visit them.",
-        details: "A rule only restricts. It applies on all nodes, beside the lists in files, and no reload or apply removes it.",
+        details: "A rule never widens access. It applies on all nodes, beside the lists in files, and no reload or apply removes it.",
         examples: [ExampleSpec("piko rules add ada-wiki --allow-ip 203.0.113.0/24", "Admit only the office:")],
         subcommands: [
             ManageCommand.spec(
@@ -32,7 +32,8 @@ enum RuleCommands {
                 """,
                 arguments: pattern, flags: guardFlags, needsFlag: true, otherFlags: options,
                 ExampleSpec("piko rules add ada-wiki --allow-domain example.com", "Ask visitors to log in:"),
-                ExampleSpec("piko rules add 'pump-*' --require-token --without-tenant", "Keep your own fleet private:")),
+                ExampleSpec("piko rules add 'pump-*' --require-token --without-tenant", "Keep your own fleet private:"),
+                ExampleSpec("piko rules add ada-mcp --affinity address", "Keep each client at one of several agents:")),
             ManageCommand.spec(
                 "set", "Replace a rule in one step.",
                 "The rule gets exactly these guards. Nobody else has access meanwhile, and visitors who meet them stay connected.",
@@ -64,7 +65,9 @@ enum RuleCommands {
             for flag in allFlags { try command.refuseEmpty(flag.name) }
             let request = try command.request(RuleRequest.self, with: [JSONMember("match", .string(command.name))])
             func sentence(_ answer: JSONValue) -> String {
-                "Visitors of \(name) now need \(VisibleText.escaping(RuleDocument(answer).summary))."
+                let rule = RuleDocument(answer)
+                if let affinity = rule.affinity, rule.demands.isEmpty { return "The affinity of \(name) is now \(affinity.rawValue)." }
+                return "Visitors of \(name) now need \(VisibleText.escaping(rule.summary))."
             }
             if command.verb == "add" { return try command.change(.post, "rules", request.json, hint: hintOnTenants, saying: sentence) }
             return try command.change(.put, command.path(in: "rules"), request.settings.json, hint: hintOnTenants, saying: sentence)

@@ -37,12 +37,27 @@ public struct GuardDemand: Hashable, Sendable {
     }
 }
 
+/// A session of an endpoint with affinity.
+public struct ListenerNote: Hashable, Sendable {
+    public let agent: UInt64
+    /// The number that the listener keeps when it reconnects; 0: it has none.
+    public let listener: UInt32
+    public let endpoint: ExactName
+
+    public init(agent: UInt64, listener: UInt32, endpoint: ExactName) {
+        self.agent = agent
+        self.listener = listener
+        self.endpoint = endpoint
+    }
+}
+
 /// One entry of a node that is not an endpoint.
 public enum GossipNote: Equatable, Sendable {
     case lease(Lease)
     case fact(AgentFact)
     case device(DeviceNote)
     case demand(GuardDemand)
+    case listener(ListenerNote)
 
     /// Also true for notes of later versions, which `init` can't read.
     public static func isNote(_ text: String) -> Bool { text.utf8.starts(with: "//".utf8) }
@@ -54,6 +69,7 @@ public enum GossipNote: Equatable, Sendable {
         case .fact(.use(let name)): "//use \(name.text)"
         case .device(let note): "//device \(note.device) \(note.instance)"
         case .demand(let demand): "//guard \(demand.kind.rawValue) \(demand.endpoint.text)"
+        case .listener(let note): "//listener \(String(note.agent, radix: 16)) \(String(note.listener, radix: 16)) \(note.endpoint.text)"
         }
     }
 
@@ -71,6 +87,9 @@ public enum GossipNote: Equatable, Sendable {
             self = .device(note)
         } else if words.count == 3, words[0] == "guard", let kind = AgentGuard(rawValue: words[1]) {
             self = .demand(GuardDemand(kind, at: ExactName(words[2])))
+        } else if words.count == 4, words[0] == "listener", let agent = UInt64(words[1], radix: 16) {
+            guard let listener = UInt32(words[2], radix: 16), !words[3].isEmpty else { return nil }
+            self = .listener(ListenerNote(agent: agent, listener: listener, endpoint: ExactName(words[3])))
         } else {
             return nil
         }

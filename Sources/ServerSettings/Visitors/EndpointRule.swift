@@ -43,12 +43,15 @@ public struct EndpointRule: SettingItem {
     public var bodyBytesMax = 0
     public var requestRateMax = 0
     public var timeout = Duration.zero
+    /// A value of `proxy.affinity`, or empty.
+    private var affinityText = ""
     public var requestHeaders = Headers()
     public var responseHeaders = Headers()
 
     public var hasLogin: Bool { login != Login() }
     public var hasForwardAuth: Bool { forwardAuth != ForwardAuth() }
     public var requiresToken: Bool { !token.isEmpty }
+    public var affinity: AffinityChoice? { AffinityChoice(rawValue: affinityText) }
     /// Whether it decides who may visit.
     public var isGuard: Bool { hasLogin || hasForwardAuth || requiresToken || !access.allow.isEmpty || !access.deny.isEmpty }
 
@@ -138,6 +141,7 @@ public struct EndpointRule: SettingItem {
             Setting("max_body_bytes", \.bodyBytesMax, check: Rule.within(1...Int.max), ""),
             Setting("max_request_rate", \.requestRateMax, check: Rule.within(1...1_000_000), ""),
             Setting("timeout", \.timeout, check: Rule.positive, ""),
+            Setting("affinity", \.affinityText, check: { AffinityChoice(rawValue: $0) == nil ? "is not off, address or cookie" : nil }, ""),
         ]
             + Setting.group("access", \.access, TenantConfig.AccessLists.settings("clients"))
             + Setting.group("request_headers", \.requestHeaders, headerSettings)
@@ -198,4 +202,9 @@ public struct EndpointRule: SettingItem {
         (setting.refusesNull, setting.showsValue) = (true, shown)
         return setting.restriction
     }
+}
+
+extension [EndpointRule] {
+    /// Whether an entry has the key `affinity`, which version 0.10.0 can't read.
+    public var setAffinity: Bool { contains { $0.affinity != nil } }
 }

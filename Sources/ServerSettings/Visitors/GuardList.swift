@@ -1,6 +1,6 @@
 // Guards that apply beside the lists of a node's configuration, and the lines in which workers get them. They only restrict.
 
-import PikoConfig
+public import PikoConfig
 import PikoText
 
 /// One such list. As in a file, its first matching entry applies.
@@ -36,6 +36,8 @@ public struct GuardList: Equatable, Sendable {
     public let tenant: String?
     /// Entries that guard nothing stay, because they are exceptions to later ones.
     public private(set) var entries: [EndpointRule]
+    /// What a rule of `piko rules` sets beside its guards. It is no part of the entry, so nodes need not agree on it.
+    public private(set) var affinity: AffinityChoice?
 
     /// A line must fit into one field of a control message.
     private static let lineBytesMax = 60_000
@@ -45,6 +47,7 @@ public struct GuardList: Equatable, Sendable {
         self.source = source
         self.tenant = tenant
         self.entries = entries.map(\.onlyGuard)
+        affinity = source == .rule ? entries.first?.affinity : nil
     }
 
     var followsProvider: Bool { source == .rule && !options.contains(.namesProvider) }
@@ -73,6 +76,7 @@ public struct GuardList: Equatable, Sendable {
         for list in changed {
             lines.append("list \(list.source.rawValue) \(list.tenant ?? "")")
             lines += list.options.map { "option \($0.rawValue)" }
+            if let affinity = list.affinity { lines.append("affinity \(affinity.rawValue)") }
             for rule in list.entries {
                 let text = rule.settingText
                 let fitting = text.utf8.count <= lineBytesMax ? text : entry(text).settingText
@@ -102,6 +106,7 @@ public struct GuardList: Equatable, Sendable {
             case "keep-last": lists += known.suffix(max(0, Int(words[1]) ?? .max))
             case "option" where !lists.isEmpty:
                 if let option = Option(rawValue: words[1]) { lists[lists.count - 1].options.insert(option) }
+            case "affinity" where !lists.isEmpty: lists[lists.count - 1].affinity = AffinityChoice(rawValue: words[1])
             case "list": lists.append(GuardList([], from: Source(rawValue: words[1]) ?? .rule, tenant: words[2].isEmpty ? nil : words[2]))
             case "guard" where !lists.isEmpty: lists[lists.count - 1].entries.append(entry(words[1]))
             case "except" where !lists.isEmpty:

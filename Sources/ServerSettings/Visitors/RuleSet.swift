@@ -1,6 +1,6 @@
 // Chooses the rules of an endpoint from all lists. Workers enforce the result, and `WaysIn` describes it. Pure.
 
-import PikoConfig
+package import PikoConfig
 
 /// The operator's `endpoints`, and the guards beside them.
 package struct RuleSet<Rule: ListedRule> {
@@ -52,6 +52,17 @@ package struct RuleSet<Rule: ListedRule> {
             found.insert(rule, at: rule.isOperators ? found.count(where: { $0.isOperators }) : found.count)
         }
         return found
+    }
+
+    /// What overrides `proxy.affinity`: the rule of `piko rules` with the longest pattern, or else the first of the endpoint's `rules`.
+    package func affinity(for names: [String], among rules: [Rule]) -> AffinityChoice? {
+        let tenant = OwnerName.tenantName(ofEndpoint: names[0])
+        let added = guards.filter { guards in
+            guard guards.list.affinity != nil, guards.list.applies(toTenant: tenant) else { return false }
+            return names.contains { guards.entries.first?.pattern.matches($0) == true }
+        }
+        let longest = added.max { $0.entries[0].config.match.count < $1.entries[0].config.match.count }
+        return longest?.list.affinity ?? rules.lazy.compactMap { $0.config.affinity }.first
     }
 
     /// An endpoint has only one provider. An added rule remembers the one that it began with.

@@ -61,6 +61,13 @@ final class AccessMap {
         return facts
     }
 
+    func affinity(of name: String) -> AffinityChoice {
+        let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
+        let own = tenant(named: NameSearch.tenant(name)).map(ownRules) ?? []
+        let listed = rules.rules(for: names, tenantRules: own, hasDomain: owners.server.hasDomain)
+        return rules.affinity(for: names, among: listed) ?? config.proxy.visitors.affinity
+    }
+
     func ways(to endpoint: EndpointFacts) -> WaysIn {
         WaysIn(endpoint, proxy: config.proxy, owners: owners, providers: config.rules.providers.map(\.id))
     }

@@ -65,12 +65,14 @@ struct RuleDraft {
         }
         let given = request.settings
         let needsToken = given.requiresToken == true || kept.contains(where: \.requiresToken)
+        let affinity = given.affinity ?? kept.compactMap(\.affinity).first
         let values: [(field: String, key: String, texts: [String])] = [
             ("match", "match", [request.match]),
             ("allow_ip", "access.allow", joined(given.addresses, addresses)),
             ("require_token", "token", needsToken ? ["required"] : []),
             ("allow_email", "login.emails", joined(given.emails, people.flatMap(\.emails))),
             ("allow_domain", "login.email_domains", joined(given.domains, people.flatMap(\.domains))),
+            ("affinity", "affinity", affinity.map { [$0.rawValue] } ?? []),
         ]
         var rule = EndpointRule()
         for (field, key, texts) in values {

@@ -5,6 +5,7 @@ import PikoDocuments
 import PikoGossip
 import PikoJSON
 import PikoNodeState
+import PikoServerSettings
 
 /// Something that older versions can't do. CONTRIBUTING.md says how to add one.
 enum Capability: CaseIterable {
@@ -54,6 +55,9 @@ enum Capability: CaseIterable {
         case "proxy.reconnect_wait", "cluster.ready_timeout":
             guard texts == ["auto"] else { return nil }
             self = .automaticWaits
+        case _ where key == "endpoints" || key.hasSuffix(".endpoints"):
+            guard texts.map(GuardList.entry).setAffinity else { return nil }
+            self = .affinity
         case "admin.host": self = .adminHost
         case "events.ignore", "events.format": self = .eventOptions
         case _ where key.hasPrefix("events."): self = .events

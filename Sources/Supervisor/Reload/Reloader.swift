@@ -126,6 +126,7 @@ final class Reloader {
             try oldNodes.check(config, after: lifecycle.setup.config)
             let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
             try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes.names, workers: features)
+            if !followsCluster { try RuleSupport.checkAffinity(config, after: lifecycle.setup.config, roster: parts.records.roster) }
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, movesGossip: movesGossip, done)
         } catch {

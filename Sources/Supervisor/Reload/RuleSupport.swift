@@ -10,6 +10,13 @@ enum RuleSupport {
     static func check(_ new: ServerConfig, after old: ServerConfig, oldNodes: [String], workers: [(UInt32, ControlFeatures)])
         throws(ConfigError)
     {
+        if addsAffinity(new, after: old), let worker = workers.first(where: { !$0.1.contains(ControlFeatures(field: .listeners)) }) {
+            throw ConfigError(
+                """
+                endpoints: worker \(worker.0) runs a version that can't read the key affinity; upgrade without the key, wait until the \
+                old workers have ended, and then reload
+                """)
+        }
         let oldWorkers = workers.filter { !$0.1.contains(ControlFeatures(field: .login)) }
         guard !oldNodes.isEmpty || !oldWorkers.isEmpty, !rules(of: new).isSubset(of: rules(of: old)) else { return }
         guard oldNodes.isEmpty else {
@@ -21,6 +28,19 @@ enum RuleSupport {
             endpoints: rules can't be added or changed while worker \(oldWorkers[0].0) runs a version without them; upgrade without \
             the rules, wait until the old workers have ended, and then reload
             """)
+    }
+
+    /// A node that can't read the rule would have other rules than this one, and the two would refuse each other's requests.
+    static func checkAffinity(_ new: ServerConfig, after old: ServerConfig, roster: Roster) throws(ConfigError) {
+        guard addsAffinity(new, after: old), let node = roster.nodes(without: .affinity).first else { return }
+        throw ConfigError("endpoints: node \(roster.label(node)) runs a version that can't read the key affinity; upgrade it first")
+    }
+
+    private static func addsAffinity(_ new: ServerConfig, after old: ServerConfig) -> Bool {
+        func hasKey(_ config: ServerConfig) -> Bool {
+            config.rules.endpoints.setAffinity || config.upstream.tenants.contains(where: \.endpoints.setAffinity)
+        }
+        return hasKey(new) && !hasKey(old)
     }
 
     private static func rules(of config: ServerConfig) -> Set<String> {

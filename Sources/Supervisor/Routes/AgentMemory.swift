@@ -33,6 +33,12 @@ final class AgentMemory {
         return try AgentMemory(slabs: slabs)
     }
 
+    /// The endpoint's sessions at all workers, including those that are being registered.
+    func sessions(of endpoint: String) -> [(agent: UInt64, traits: AgentTraits)] {
+        let name = Array(endpoint.utf8)
+        return region.places(of: AgentRegion.key(name.span)).compactMap { place in region.load(place).map { (place.agent, $0.traits) } }
+    }
+
     /// A worker has ended: what it ran is over, and its sessions are gone.
     func clear(slab: Int, worker: UInt32) { region.clear(slab: slab, worker: worker) }
 }

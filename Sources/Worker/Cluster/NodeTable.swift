@@ -275,6 +275,11 @@ final class NodeTable {
         return known.allSatisfy { $0.status == .unreachable } ? known.compactMap(\.lostAt).max() : nil
     }
 
+    /// Whether the node may be down.
+    func doubts(_ node: PeerNode) -> Bool { node.rank(loop.now) == 2 }
+
+    func unreachableSince(_ node: PeerNode) -> Instant? { node.status == .unreachable ? node.lostAt : nil }
+
     /// One of them by chance, weighted.
     static func pick<Item>(_ items: [(node: Item, weight: Int)], using random: inout some RandomNumberGenerator) -> Item? {
         var left = Int.random(in: 0..<max(1, items.reduce(0) { $0 + $1.weight }), using: &random)

@@ -56,6 +56,8 @@ struct RequestPhases {
     private(set) var permission: TokenPermission?
     /// Nil unless the endpoint's rules or a login concern the request.
     private(set) var visit: Visit?
+    /// Set if a rule overrides `proxy.affinity`.
+    private(set) var affinity: AffinityChoice?
     /// What the request drew from quotas. Its owner gives it back.
     var drawn = QuotaHold()
     private let last: Endpoint?
@@ -223,6 +225,7 @@ struct RequestPhases {
             return .unroutable(.noAgent)
         case .rules:
             guard let policy = policy(port) else { break }
+            affinity = policy.affinity
             return try RuleCheck(port, origin, target).run(policy, client, head, bytes, visit: &visit)
         case .ownerQuota:
             if origin.needsAdmission { try drawFromOwner(port) }

@@ -6,47 +6,79 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoServerSettings
+import PikoText
 import PikoTransport
 import PikoWire
 
 /// Reads and writes that cookie.
 enum AffinityCookie {
-    private static let prefix = "piko-agent"
+    private static let prefix = Array("piko-agent".utf8)
 
-    private static func name(_ endpoint: Endpoint) -> String { "\(prefix)-\(String(endpoint.agentKey >> 32, radix: 16))" }
+    private static func name(_ endpoint: Endpoint) -> [UInt8] {
+        if endpoint.cookieName.isEmpty { endpoint.cookieName = prefix + "-\(String(endpoint.agentKey >> 32, radix: 16))".utf8 }
+        return endpoint.cookieName
+    }
 
     /// The affinity of the client's current request.
-    static func affinity(of client: ProxyConnection) -> Affinity {
-        switch client.port.config.visitors.affinity {
+    static func affinity(of client: ProxyConnection, by mode: AffinityChoice) -> Affinity {
+        switch mode {
         case .off: return .none
         case .address: return client.clientAddress.ip.map { .client(AgentRegion.key($0.bytes.span)) } ?? .none
         case .cookie:
-            guard let endpoint = client.request.target.endpoint else { return .none }
+            guard let endpoint = client.request.target.endpoint, client.head.contains(.cookie) else { return .none }
             return client.withHeadBytes { read(name(endpoint), client.head, $0) ?? read(prefix, client.head, $0) ?? .none }
         }
     }
 
-    private static func read(_ name: String, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Affinity? {
+    private static func read(_ name: [UInt8], _ head: borrowing Head, _ bytes: Span<UInt8>) -> Affinity? {
         for field in head.fields where field.known == .cookie {
-            for pair in [UInt8](copying: bytes.extracting(field.value)).split(separator: UInt8(ascii: ";")) {
-                let words = pair.drop { $0 == 0x20 }.split(separator: UInt8(ascii: "="), maxSplits: 1)
-                guard words.count == 2, words[0].elementsEqual(name.utf8) else { continue }
-                let numbers = String(decoding: words[1], as: UTF8.self).split(separator: "-").compactMap { UInt32($0, radix: 16) }
-                if let session = numbers.first { return .agent(session: session, listener: numbers.dropFirst().first ?? 0) }
-            }
+            if let affinity = read(name, in: bytes.extracting(field.value)) { return affinity }
         }
         return nil
     }
 
-    /// The field line that ties the client to the agent. Empty if its cookie is up to date, or cookies are off.
-    static func field(for client: ProxyConnection, agent place: AgentPlace) -> [UInt8] {
-        guard client.port.config.visitors.affinity == .cookie, let endpoint = client.request.target.endpoint,
-            let listener = client.port.agents.load(place)?.traits.listener
-        else { return [] }
-        if affinity(of: client) == .agent(session: UInt32(place.agent >> 32), listener: listener) { return [] }
-        let value = "\(AgentTable.text(place.agent))-\(String(listener, radix: 16))"
+    /// The first well-formed cookie of that name in the value of a Cookie header.
+    static func read(_ name: [UInt8], in cookies: Span<UInt8>) -> Affinity? {
+        var start = 0
+        while start < cookies.count {
+            while start < cookies.count, cookies[start] == UInt8(ascii: " ") { start += 1 }
+            var end = start
+            while end < cookies.count, cookies[end] != UInt8(ascii: ";") { end += 1 }
+            if let affinity = read(name, inPair: cookies.extracting(start..<end)) { return affinity }
+            start = end + 1
+        }
+        return nil
+    }
+
+    private static func read(_ name: [UInt8], inPair pair: Span<UInt8>) -> Affinity? {
+        guard pair.count > name.count, pair[name.count] == UInt8(ascii: "=") else { return nil }
+        for index in name.indices where pair[index] != name[index] { return nil }
+        var dash = name.count + 1
+        while dash < pair.count, pair[dash] != UInt8(ascii: "-") { dash += 1 }
+        guard let session = number(pair.extracting(name.count + 1..<dash)) else { return nil }
+        return .agent(session: session, listener: number(pair.extracting(droppingFirst: dash + 1)) ?? 0)
+    }
+
+    private static func number(_ digits: Span<UInt8>) -> UInt32? {
+        guard (1...8).contains(digits.count) else { return nil }
+        var number: UInt32 = 0
+        for index in digits.indices {
+            guard let digit = Hex.value(digits[index]) else { return nil }
+            number = number << 4 | UInt32(digit)
+        }
+        return number
+    }
+
+    /// The field line that ties the client to the agent. Empty if its cookie is up to date.
+    static func field(for client: ProxyConnection, agent: ServingAgent) -> [UInt8] {
+        guard let endpoint = client.request.target.endpoint else { return [] }
+        let given = affinity(of: client, by: .cookie)
+        if given == .agent(session: UInt32(agent.number >> 32), listener: agent.traits.listener) { return [] }
+        // The listener of a session at another node is unknown here, and the client's cookie may name it.
+        if agent.place == nil, given != .none { return [] }
+        let value = "\(AgentTable.text(agent.number))-\(String(agent.traits.listener, radix: 16))"
         let attributes = attributes(client.port.config.visitors.sameSite, isSecure: usesHTTPS(client))
-        return Array("Set-Cookie: \(name(endpoint))=\(value); Path=/; HttpOnly; \(attributes)\r\n".utf8)
+        return Array("Set-Cookie: ".utf8) + name(endpoint) + "=\(value); Path=/; HttpOnly; \(attributes)\r\n".utf8
     }
 
     private static func attributes(_ sameSite: SameSiteChoice, isSecure: Bool) -> String {

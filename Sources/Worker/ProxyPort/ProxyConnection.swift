@@ -153,12 +153,15 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         let isTCP = request.target.tcp != nil
         // A sibling that got the socket would have to repeat the search, and an older one would not find the endpoint.
         let isMovable = canMove && !request.target.isRenamed && request.visit?.policy.pinsClient != true
+        let mode = affinityMode
         return RouteNeeds(
             isTCP: isTCP, becomesStream: isTCP || head.upgradePresent, mayLeaveTLS: isTCP && ZeroCopy.isPermitted(by: self),
             needsGRPC: head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) },
             isRepeatable: head.method.isIdempotent, isRetry: summary.attempts > 0, hasBody: hasBodyToSend, isMovable: isMovable,
-            affinity: AffinityCookie.affinity(of: self))
+            isSticky: mode != .off && !isTCP, affinity: mode == .off ? .none : AffinityCookie.affinity(of: self, by: mode))
     }
+
+    private var affinityMode: AffinityChoice { request.affinity ?? port.config.visitors.affinity }
 
     var isLongLived: Bool {
         if head.upgradePresent || head.isGRPC { return true }
@@ -262,7 +265,9 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             // Our own answers have no first byte.
             router.answered(dedicated: dedicated)
             if ConnectionLogin.isContinued(head, bytes) { http2?.stream.requireHTTP1() }
-            if let place = router.route.servedBy?.place { responseEdits.fields = AffinityCookie.field(for: self, agent: place) }
+            if affinityMode == .cookie, let agent = router.route.servedBy {
+                responseEdits.fields = AffinityCookie.field(for: self, agent: agent)
+            }
         }
         if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         Visit.editResponse(self, head, bytes)

@@ -1,4 +1,4 @@
-// Which of several agents a client belongs to (`proxy.affinity`): by its address, or by a cookie that names the agent of its first request.
+// Which of several agents a client belongs to (`affinity`): by its address, or by a cookie that names the agent of its first request.
 
 import PikoMemory
 

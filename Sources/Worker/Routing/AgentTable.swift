@@ -65,11 +65,12 @@ final class AgentTable {
 
     /// Whose turn it is; nil: there is at most one agent, or the request was at all of them. `tried`: those that had it, in vain.
     /// `isLocal`: it came here for an agent of this worker. `isLinked`: whether requests can go to that worker.
+    /// `namesOnlyAgent`: a single agent is chosen too, because data connections of other nodes' agents must not serve.
     func choose(
-        _ endpoint: Endpoint, tried: [AgentPlace], isLocal: Bool, affinity: Affinity, isLinked: (UInt32) -> Bool
+        _ endpoint: Endpoint, tried: [AgentPlace], isLocal: Bool, affinity: Affinity, namesOnlyAgent: Bool, isLinked: (UInt32) -> Bool
     ) -> ChosenAgent? {
         let agents = agents(of: endpoint)
-        guard agents.count > 1 else { return nil }
+        guard agents.count > 1 || namesOnlyAgent else { return nil }
         // A mark doesn't say which request it is for, so a sticky client's agent is chosen again.
         if isLocal, let place = agents.first(where: { hasSession($0, endpoint) && region.takeSent($0) }), affinity == .none,
             let load = region.load(place)
@@ -108,6 +109,15 @@ final class AgentTable {
             running.chosen(place, turns: choice.turns, isSent: !isHere)
             return ChosenAgent(place: place, worker: isHere ? nil : load.worker, traits: load.traits)
         }
+    }
+
+    /// Nil unless this worker can reach that session now.
+    func traits(ofServing number: UInt64, _ endpoint: Endpoint, isLinked: (UInt32) -> Bool) -> AgentTraits? {
+        for place in agents(of: endpoint) where place.agent == number {
+            guard let load = region.load(place), !load.traits.contains(.pending) else { continue }
+            if isHere(place, endpoint) || load.worker != worker && isLinked(load.worker) { return load.traits }
+        }
+        return nil
     }
 
     /// Whether there are agents, and all of them have the trait.

@@ -41,6 +41,8 @@ struct CarrierChoice {
     let needs: RouteNeeds
     let origin: Origin
     let client: PeerAddress
+    /// Set for a sticky request. No other agent may serve it in that one's place.
+    let onlyAgent: AgentPlace?
 
     /// Tries the chosen agent first. Nil if no agent takes a stream now. `refusers`: the agents that have turned the request down.
     func take(preferring chosen: ChosenAgent?, refusers: [AgentPlace]) -> Carrier? {
@@ -50,6 +52,7 @@ struct CarrierChoice {
             if prefersData, let carrier = data(of: place.agent) { return carrier }
             if let carrier = stream(of: endpoint.tunnels.filter { $0.place == place }) { return carrier }
             if let carrier = data(of: place.agent, isLastResort: true) { return carrier }
+            if onlyAgent != nil { return nil }
             // It is better to wait for a full agent than to be turned down again.
             if !refusers.isEmpty, endpoint.tunnels.contains(where: { $0.place == place && $0.isFull }) {
                 for other in port.agents.agents(of: endpoint) where !refusers.contains(other) {
@@ -71,7 +74,10 @@ struct CarrierChoice {
     }
 
     /// Whether waiting can help. A TCP client needs an unused data connection, so it never waits for a busy one.
-    var mayOpenLater: Bool { endpoint.tunnels.contains(where: \.isFull) || !needs.isTCP && (endpoint.data?.reusableCount ?? 0) > 0 }
+    var mayOpenLater: Bool {
+        if let onlyAgent { return endpoint.tunnels.contains { $0.place == onlyAgent && $0.isFull } }
+        return endpoint.tunnels.contains(where: \.isFull) || !needs.isTCP && (endpoint.data?.reusableCount ?? 0) > 0
+    }
 
     private func data(of agent: UInt64? = nil, isLastResort: Bool = false) -> Carrier? {
         guard let pool = endpoint.data,

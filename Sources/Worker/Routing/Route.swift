@@ -24,6 +24,7 @@ struct Route {
     /// Whether a service took the request and gave no answer.
     var wasDropped = false
     var nodes = NodeRoute()
+    var sticky = StickyRoute()
     /// Whether its agent is known to be leaving a draining node. It stays set, because the signs of that come and go.
     var isAfterDrain = false
     /// A TCP stream whose agent has not yet said whether it reached its service.

@@ -95,6 +95,8 @@ struct RouteFacts: Sendable {
     var now = Instant(nanoseconds: 0)
     /// The agent that the request is for; nil: there are no several to choose from, or it was at all of them.
     var agent: AgentSite?
+    /// Set if the endpoint's affinity decides.
+    var sticky: StickyStep?
     /// Whether there are agents, and none can serve the request: their service is not healthy, or they can't carry gRPC.
     var areUnhealthy = false
     /// Whether there are agents, and none of them answers. They are the last resort.
@@ -181,7 +183,7 @@ struct RouteMachine: Sendable {
     let hop: Hop
     private var state = State.deciding
     /// Whether the supervisor's answer is newer than what went wrong last.
-    private var isAnswered = false
+    private(set) var isAnswered = false
     /// How often agents of this worker were tried.
     private var ownAttempts = 0
     private var declines = 0
@@ -198,6 +200,10 @@ struct RouteMachine: Sendable {
     private var wasDeclinedByNode = false
     /// Whether the request began to wait although the supervisor would not report a new agent.
     private var waitsWithoutNotice = false
+    /// Whether it waits for its client's listener, while others could serve it.
+    private(set) var waitsForListener = false
+    /// Whether only affinity made it ask the supervisor.
+    private var wasStickyQuestion = false
 
     init(relaying: Relaying = .none, hop: Hop = .none) {
         self.relaying = relaying
@@ -214,7 +220,7 @@ struct RouteMachine: Sendable {
     /// Whether all is tried afresh after the event: an agent may be back, or a node that declined may have one again.
     func startsAfresh(_ event: RouteEvent, at now: Instant) -> Bool {
         guard state == .waitingForAgent else { return false }
-        return event == .agentMayBeBack || event == .timeOver && isOutdated && now < patience ?? .never
+        return event == .agentMayBeBack || event == .timeOver && (waitsForListener || isOutdated && now < patience ?? .never)
     }
 
     /// Begins again, for another endpoint. `isAnswered`: the supervisor has nothing more to say about it.
@@ -263,7 +269,11 @@ struct RouteMachine: Sendable {
         switch event {
         case .arrived: break
         case .routesKnown: isAnswered = true
-        case .questionRefused, .siblingUnreachable: return withoutAgent(facts)
+        case .questionRefused:
+            // What this worker knows may be out of date, but it is enough to serve a sticky client.
+            guard facts.sticky != nil || facts.isServedHere && wasStickyQuestion else { return withoutAgent(facts) }
+            isAnswered = true
+        case .siblingUnreachable: return withoutAgent(facts)
         case .noStream(let mayOpen):
             ownAttempts -= 1
             // The busy connections may carry endless responses, and the sender can try the node that has the session.
@@ -279,7 +289,7 @@ struct RouteMachine: Sendable {
             if declines >= Self.declinesMax { return withoutAgent(facts, lostAt: facts.now) }
         case .unreached:
             wasUnreached = true
-            if facts.agent == nil { return afterUnreached(facts) }
+            if facts.agent == nil, facts.sticky == nil { return afterUnreached(facts) }
         case .nodesExhausted:
             areNodesExhausted = true
             if wasUnreached, facts.agent == nil { return .refuse(.unreached) }
@@ -312,7 +322,10 @@ struct RouteMachine: Sendable {
     // MARK: Rules
 
     private mutating func decide(_ facts: RouteFacts, using random: inout some RandomNumberGenerator) -> RouteDecision {
+        waitsForListener = false
+        wasStickyQuestion = facts.sticky == .ask
         if facts.hasLogin { return .followLogin }
+        if let step = facts.sticky { return follow(step, facts) }
         if relaying != .none, facts.isServedHere || !facts.hasBody || relaying == .last {
             // The worker that relayed a request without a body looks again itself. One with a body may have sent some of it, so this
             // worker sends it on: its session moved away while the request was on its way.
@@ -353,6 +366,27 @@ struct RouteMachine: Sendable {
             return wait(facts, since: facts.lostAt ?? facts.now, atLeast: Self.moveTime) ?? withoutAgent(facts)
         }
         return isLastResort ? .serveHere : withoutAgent(facts)
+    }
+
+    /// The endpoint has affinity.
+    private mutating func follow(_ step: StickyStep, _ facts: RouteFacts) -> RouteDecision {
+        switch step {
+        case .ask: return .ask
+        case .here:
+            guard let agent = facts.agent, stoppedAt == nil else { return withoutAgent(facts) }
+            return serve(by: agent, facts)
+        case .node where !areNodesExhausted: return .sendToNode
+        case .wait(let deadline):
+            waitsForListener = true
+            // No notice comes when a node is reachable again, or when a sibling's session begins to serve.
+            return .waitForAgent(lostAt: facts.now, until: min(deadline, facts.now + Self.declinedTime))
+        case .decline: return .refuse(relaying == .none ? .backToNode : .backToSibling)
+        case .node, .nowhere:
+            if facts.areUnhealthy { wasUnreached = true }
+            // A node may have agents that it has not announced.
+            let decision = afterUnreached(facts)
+            return wasUnreached || decision == .sendToNode ? decision : withoutAgent(facts)
+        }
     }
 
     /// The agent gets the request: where it is, or through the worker that has it.
@@ -396,6 +430,7 @@ struct RouteMachine: Sendable {
     private mutating func wait(_ facts: RouteFacts, since lostAt: Instant, atLeast: Duration = .zero) -> RouteDecision? {
         let deadline = min(lostAt + max(facts.reconnectWait, atLeast), patience ?? .never)
         guard facts.isStaying, facts.now < deadline else { return nil }
+        waitsForListener = false
         patience = deadline
         waitsWithoutNotice = !facts.hasCurrentAnswer
         return .waitForAgent(lostAt: lostAt, until: isOutdated ? min(deadline, facts.now + Self.declinedTime) : deadline)

@@ -49,6 +49,9 @@ final class Endpoint {
     fileprivate(set) var lostAt: Instant?
     /// Whether the supervisor's last answer said that this tunnel was at a draining node.
     var wasLostInDrain = false
+    var listeners = EndpointListeners()
+    /// Cached by `AffinityCookie`.
+    var cookieName: [UInt8] = []
     var waiting = WaitingRequests()
     private var isServingWaiting = false
     /// What its clients have cost this worker: one for each request, and for each 32 KiB of a body.

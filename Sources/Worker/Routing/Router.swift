@@ -59,6 +59,9 @@ final class Router {
     /// The service has answered. `dedicated`: the connection on which the client has logged in.
     func answered(dedicated: HTTPUpstream? = nil) {
         if let place = route.servedBy?.place { port.agents.answered(place, route.admitted?.endpoint) }
+        if let session = route.sticky.session, let endpoint = route.admitted?.endpoint, !endpoint.listeners.deadlines.isEmpty {
+            endpoint.listeners.deadlines[session.agent] = nil
+        }
         login = dedicated.map { LoginRoute($0, route, client: client?.clientAddress.ip) }
     }
 
@@ -96,12 +99,14 @@ final class Router {
         if route.machine.startsAfresh(event, at: port.context.loop.now) {
             route.nodes = NodeRoute()
             route.tried = []
+            route.sticky.refusers = []
             if event == .timeOver { port.routes.doubt(endpoint) }
         }
         if endpoint.wasLostInDrain || hasTriedDrainingNode { route.isAfterDrain = true }
         let needs = client.needs
         var facts = facts(endpoint, needs, origin)
-        if !facts.hasLogin { chooseAgent(endpoint, needs, origin, into: &facts) }
+        if needs.isSticky, !facts.hasLogin { chooseListener(after: event, endpoint, needs, origin, into: &facts) }
+        if facts.sticky == nil, !facts.hasLogin { chooseAgent(endpoint, needs, origin, isLocal: isLocal(origin), into: &facts) }
         let decision = route.machine.next(event, facts, using: &port.routes.random)
         if case .stay = decision { return }
         stopWaiting()
@@ -110,7 +115,10 @@ final class Router {
         switch decision {
         case .stay: break
         case .serveHere:
-            serveHere(client, CarrierChoice(port: port, endpoint: endpoint, needs: needs, origin: origin, client: client.clientAddress))
+            let choice = CarrierChoice(
+                port: port, endpoint: endpoint, needs: needs, origin: origin, client: client.clientAddress,
+                onlyAgent: facts.sticky == nil ? nil : route.chosen?.place)
+            serveHere(client, choice)
         case .followLogin: followLogin(client, origin)
         case .ask:
             client.limitRouting()
@@ -122,7 +130,7 @@ final class Router {
             wait(for: .stream, at: endpoint)
             if let deadline = route.machine.returnsAt { client.limitRouting(until: deadline) } else { client.limitRouting() }
         case .waitForAgent(let lostAt, let until):
-            endpoint.noteLoss(at: lostAt)
+            if !route.machine.waitsForListener { endpoint.noteLoss(at: lostAt) }
             waitForAgent(client, endpoint, until: until)
         case .refuse(let refusal): client.refuse(refusal)
         }
@@ -152,14 +160,42 @@ final class Router {
         return facts
     }
 
+    /// Finds the client's listener, if the endpoint has several.
+    private func chooseListener(
+        after event: RouteEvent, _ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin, into facts: inout RouteFacts
+    ) {
+        route.sticky.session = nil
+        if event == .waitRefused { route.sticky.patience = facts.now }
+        if endpoint.route == nil, needsCurrentList(after: event, endpoint) { return facts.sticky = .ask }
+        guard let list = endpoint.listeners.list else { return }
+        let routing = StickyRouting(port: port, endpoint: endpoint, list: list, needs: needs, origin: origin, facts: facts)
+        facts.sticky = routing.step(&route, skipsThisNode: false)
+        guard facts.sticky == .here else { return route.chosen = nil }
+        chooseAgent(endpoint, needs, origin, isLocal: routing.staysAtWorker(route, isLocal: isLocal(origin)), into: &facts)
+        guard facts.agent == nil else { return }
+        route.sticky.session = nil
+        facts.sticky = routing.step(&route, skipsThisNode: true)
+    }
+
+    /// Even a worker that could serve the request must know whether the client's listener is elsewhere.
+    private func needsCurrentList(after event: RouteEvent, _ endpoint: Endpoint) -> Bool {
+        switch event {
+        case .routesKnown, .questionRefused: false
+        case .arrived: !route.machine.isAnswered
+        case .agentMayBeBack: true
+        default: endpoint.listeners.list != nil
+        }
+    }
+
+    /// A request that was relayed or has just moved came for an agent of this worker.
+    private func isLocal(_ origin: Origin) -> Bool { origin.isRelayed || origin.moves > 0 && !hasServed && route.tried.isEmpty }
+
     /// Takes one agent's turn, if the endpoint has several.
-    private func chooseAgent(_ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin, into facts: inout RouteFacts) {
+    private func chooseAgent(_ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin, isLocal: Bool, into facts: inout RouteFacts) {
         let unfit = needs.needsGRPC ? port.agents.withoutGRPC(endpoint) : []
-        // A request that was relayed or has just moved came for an agent of this worker.
-        let isLocal = origin.isRelayed || origin.moves > 0 && !hasServed && route.tried.isEmpty
         route.chosen = port.agents.choose(
             endpoint, tried: unfit.isEmpty ? route.tried : route.tried + unfit, isLocal: isLocal, affinity: needs.affinity,
-            isLinked: port.siblings.isLinked)
+            namesOnlyAgent: facts.sticky != nil, isLinked: port.siblings.isLinked)
         if let agent = route.chosen {
             facts.agent = agent.worker.map { .at(worker: $0, isDirect: agent.traits.contains(.direct)) } ?? .here
         } else if port.agents.areAll(.unhealthy, endpoint) {
@@ -268,14 +304,18 @@ final class Router {
     // MARK: Nodes
 
     private func sendToNode(_ client: any RouterClient, _ endpoint: Endpoint, _ needs: RouteNeeds) {
-        guard route.nodes.mayTryAnother, let node = port.nodes.choose(endpoint.remote, avoiding: route.nodes.tried)
-        else { return advance(.nodesExhausted) }
+        guard route.nodes.mayTryAnother, let node = chooseNode(endpoint, needs) else { return advance(.nodesExhausted) }
         route.nodes.waiting = node
         var share: LinkShare { LinkShare(endpoint.name, port.hosts.places.map) }
         let isFresh = route.nodes.wantsFresh
         let hasOwnLink = client.isLongLived && port.nodes.connectStream(self, to: node, for: share, isFresh: isFresh)
         if !hasOwnLink { port.nodes.connect(self, to: node, for: share, isRepeatable: needs.isRepeatable, isFresh: isFresh) }
         if route.nodes.waiting != nil { client.limitRouting() }
+    }
+
+    private func chooseNode(_ endpoint: Endpoint, _ needs: RouteNeeds) -> PeerNode? {
+        guard let session = route.sticky.session else { return port.nodes.choose(endpoint.remote, avoiding: route.nodes.tried) }
+        return StickyRouting.node(for: session, endpoint, needs.affinity, tried: route.nodes.tried, port.nodes)
     }
 
     func nodeConnected(_ upstream: HTTPUpstream, _ node: PeerNode) {
@@ -326,7 +366,7 @@ final class Router {
             tryAnother(502)
             return true
         }
-        giveUpAgent()
+        if route.sticky.triesAgentAgain() { endService() } else { giveUpAgent() }
         var isBroken = false
         if case .broke(let isRepeatable, let stale) = failure {
             isBroken = true
@@ -360,7 +400,10 @@ final class Router {
         giveUpAgent()
         port.telemetry.retried()
         route.unreachedStatus = status
-        if let node = route.nodes.current.take() { route.nodes.tried.append(node.id) }
+        if let node = route.nodes.current.take() {
+            route.nodes.tried.append(node.id)
+            route.sticky.refusers.append(node.id)
+        }
         advance(.unreached)
     }
 

@@ -19,6 +19,8 @@ struct RouteNeeds {
     var hasBody = false
     /// Whether the client's socket can go to another worker.
     var isMovable = false
+    /// Whether it is an HTTP request for an endpoint with affinity. The client may belong to no agent yet.
+    var isSticky = false
     var affinity = Affinity.none
 }
 

@@ -103,6 +103,8 @@ final class EndpointPolicy {
     let pinsClient: Bool
     let bodyBytesMax: Int?
     let timeout: Duration?
+    /// Set if a rule overrides `proxy.affinity`.
+    let affinity: AffinityChoice?
     /// The fields that a request loses, and those that it gains.
     let droppedNames: [[UInt8]]
     let addedLines: [UInt8]
@@ -124,8 +126,9 @@ final class EndpointPolicy {
     /// Made for the first request that brings another digest.
     var transition: RuleTransition?
 
-    init(_ rules: [PreparedRule], endpoint: String, version: Int) {
+    init(_ rules: [PreparedRule], endpoint: String, version: Int, affinity: AffinityChoice? = nil) {
         let configs = rules.map(\.config)
+        self.affinity = affinity
         self.rules = rules
         self.version = version
         digest = rules.isEmpty ? "-" : Self.digest(configs.map(\.settingText))

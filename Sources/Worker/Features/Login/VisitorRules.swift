@@ -81,14 +81,18 @@ final class VisitorRules {
     }
 
     /// `name`: the whole name.
-    func policy(named name: String) -> EndpointPolicy { EndpointPolicy(rules(of: name), endpoint: name, version: version) }
+    func policy(named name: String) -> EndpointPolicy {
+        let rules = rules(of: name)
+        return EndpointPolicy(rules, endpoint: name, version: version, affinity: ruleSet.affinity(for: names(of: name), among: rules))
+    }
 
     func rules(of name: String) -> [PreparedRule] { rules(of: name, tenants.named(NameSearch.tenant(name)), in: ruleSet) }
 
     private func rules(of name: String, _ tenant: Tenant?, in ruleSet: RuleSet<PreparedRule>) -> [PreparedRule] {
-        let names = [name, hosts.places.map.wildcardIngress(above: name)].compactMap(\.self)
-        return ruleSet.rules(for: names, tenantRules: tenant?.rules ?? [], hasDomain: tenants.hasUsers)
+        ruleSet.rules(for: names(of: name), tenantRules: tenant?.rules ?? [], hasDomain: tenants.hasUsers)
     }
+
+    private func names(of name: String) -> [String] { [name, hosts.places.map.wildcardIngress(above: name)].compactMap(\.self) }
 
     /// Whether the operator's rules restrict who reaches the endpoint of that whole name.
     func isRestricted(_ name: String) -> Bool { policy(named: name).rules.contains { $0.isOperators && $0.config.isGuard } }

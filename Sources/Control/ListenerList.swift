@@ -1,0 +1,76 @@
+// Where the listeners of an endpoint with affinity are, from the supervisor to a worker. docs/dev/affinity.md explains its use.
+
+public import PikoBase
+
+/// One session of a listener.
+public struct ListenerSession: Equatable, Sendable {
+    /// The end of a session whose listener may come back.
+    public struct Departure: Equatable, Sendable {
+        public let time: Instant
+        /// The listener's clients wait until then.
+        public let deadline: Instant
+
+        public init(at time: Instant, deadline: Instant) {
+            self.time = time
+            self.deadline = deadline
+        }
+    }
+
+    /// The session's number.
+    public let agent: UInt64
+    /// The number that the listener keeps when it reconnects; 0: it has none.
+    public let listener: UInt32
+    /// Nil for this node.
+    public let node: String?
+    public var departure: Departure?
+
+    public init(agent: UInt64, listener: UInt32, node: String?, departure: Departure? = nil) {
+        self.agent = agent
+        self.listener = listener
+        self.node = node
+        self.departure = departure
+    }
+
+    public func hasSameListener(as other: ListenerSession) -> Bool {
+        listener == other.listener && (listener != 0 || agent == other.agent)
+    }
+
+    /// `AGENT LISTENER DEPARTURE DEADLINE NODE`. Both times are 0 while the session is open.
+    fileprivate var line: String {
+        "\(agent) \(listener) \(departure?.time.nanoseconds ?? 0) \(departure?.deadline.nanoseconds ?? 0) \(node ?? "")"
+    }
+
+    fileprivate init?(line: String) {
+        let words = line.parts(between: " ")
+        guard words.count >= 4, let agent = UInt64(words[0]), let listener = UInt32(words[1]), let time = UInt64(words[2]),
+            let deadline = UInt64(words[3])
+        else { return nil }
+        let node = words.dropFirst(4).joined(separator: " ")
+        let departure = Departure(at: Instant(nanoseconds: time), deadline: Instant(nanoseconds: deadline))
+        self.init(agent: agent, listener: listener, node: node.isEmpty ? nil : node, departure: deadline == 0 ? nil : departure)
+    }
+}
+
+/// The sessions of an endpoint at all nodes, in the same order at each node.
+public struct ListenerList: Equatable, Sendable {
+    public static let sessionsMax = 256
+
+    public let sessions: [ListenerSession]
+    /// False if some sessions may be missing: a node of an older version has the endpoint, or there are too many.
+    public let isComplete: Bool
+
+    public init(_ sessions: [ListenerSession], isComplete: Bool) {
+        self.sessions = Array(sessions.prefix(Self.sessionsMax))
+        self.isComplete = isComplete && sessions.count <= Self.sessionsMax
+    }
+
+    /// The value of `ControlField.listeners`.
+    public var bytes: [UInt8] { Array(([isComplete ? "all" : "some"] + sessions.map(\.line)).joined(separator: "\n").utf8) }
+
+    /// Returns nil if the message has no list.
+    public init?(_ fields: ControlFields) {
+        let lines = fields.lines(.listeners)
+        guard let extent = lines.first else { return nil }
+        self.init(lines.dropFirst().compactMap(ListenerSession.init), isComplete: extent == "all")
+    }
+}

@@ -1,0 +1,200 @@
+// Tells the other nodes which listeners this node has, for the endpoints with affinity, and collects theirs (docs/dev/affinity.md).
+//
+// This node's sessions are read from the workers' shared table. It outlasts an upgrade, so no worker has to repeat anything.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoGossip
+import PikoMemory
+import PikoReactor
+import PikoRecords
+import PikoServerSettings
+
+/// Fills `ListenerSessions`, from which the registry answers the workers.
+final class ListenerNotes: NodeFeature {
+    private let loop: Loop
+    private let registry: Registry
+    private let agents: AgentMemory
+    private let reporter: AccessReporter
+    private let readiness: Readiness
+    private let cluster: () -> Cluster?
+    private var sessions = ListenerSessions()
+    private var settings = AffinitySettings()
+    /// Set while some endpoint may have affinity.
+    private var rules: AccessMap?
+    private var olderNodes: Set<String> = []
+    /// Endpoints with a session that is still being registered. If it is refused, no event says so.
+    private var unsettled: Set<ExactName> = []
+    private lazy var timer = CallbackTimer(loop) { [unowned self] in review() }
+
+    private static let reviewTime = Duration.seconds(1)
+
+    init(
+        _ loop: Loop, registry: Registry, agents: AgentMemory, reporter: AccessReporter, readiness: Readiness,
+        cluster: @escaping () -> Cluster?
+    ) {
+        self.loop = loop
+        self.registry = registry
+        self.agents = agents
+        self.reporter = reporter
+        self.readiness = readiness
+        self.cluster = cluster
+        registry.listeners = { [unowned self, unowned registry] endpoint in
+            sessions.list(of: endpoint, holders: registry.routes.remote.holders(of: endpoint), olderNodes: olderNodes)
+        }
+    }
+
+    /// The notes stay published during an upgrade, so that no client moves. Those of ended sessions go now.
+    func start() {
+        configurationChanged()
+        for case .listener(let note) in cluster()?.ownNotes ?? [] {
+            let isOpen = sessions.open(of: note.endpoint.text, at: nil).contains(Self.session(of: note, at: nil))
+            if !isOpen { cluster()?.publish(.listener(note), isPresent: false) }
+        }
+    }
+
+    func stop() { timer.cancel() }
+
+    var capabilityUses: [CapabilityUse] {
+        settings.isSetByRule ? [CapabilityUse(capability: .affinity, fault: "can't read rules with affinity")] : []
+    }
+
+    // MARK: This node's listeners
+
+    func configurationChanged() {
+        let map = reporter.current
+        let next = AffinitySettings(map.config, guards: map.guards)
+        rules = next.isUsed ? map : nil
+        if exchange(&settings, with: next) != next { readAll() }
+    }
+
+    func recordsChanged(_ keys: [RecordKey]) {
+        if keys.contains(where: { $0.kind == .rule }) { configurationChanged() }
+    }
+
+    func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) { if settings.isUsed { read(endpoint) } }
+
+    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) { if settings.isUsed { read(endpoint) } }
+
+    func workerEnded(_ worker: UInt32) { if settings.isUsed { readAll() } }
+
+    private func readAll() {
+        let names = registry.routes.localCounts.map(\.endpoint) + sessions.endpoints
+        for name in Set(names.map { ExactName($0) }) { read(name.text) }
+    }
+
+    /// Brings the table and the notes in line with the workers' sessions.
+    private func read(_ endpoint: String) {
+        let found = agents.sessions(of: endpoint)
+        let known = sessions.open(of: endpoint, at: nil)
+        if found.isEmpty, known.isEmpty { return }
+        let isSticky = rules?.affinity(of: endpoint) ?? .off != .off
+        let open = isSticky ? found.map { ListenerSession(agent: $0.agent, listener: $0.traits.listener, node: nil) } : []
+        if isSticky, found.contains(where: { $0.traits.contains(.pending) }) { unsettled.insert(ExactName(endpoint)) }
+
+        let knownAgents = Set(known.map(\.agent))
+        let openAgents = Set(open.map(\.agent))
+        for session in open where !knownAgents.contains(session.agent) {
+            change(endpoint) { $0.add(session, of: endpoint) }
+            publish(session, of: endpoint, isPresent: true)
+        }
+        let departure = isSticky ? departure(isInDrain: readiness.isLeaving) : nil
+        for session in known where !openAgents.contains(session.agent) {
+            change(endpoint) { $0.remove(session, of: endpoint, departure: departure) }
+            publish(session, of: endpoint, isPresent: false)
+        }
+        reviewSoon()
+    }
+
+    private func publish(_ session: ListenerSession, of endpoint: String, isPresent: Bool) {
+        let note = ListenerNote(agent: session.agent, listener: session.listener, endpoint: ExactName(endpoint))
+        cluster()?.publish(.listener(note), isPresent: isPresent)
+    }
+
+    // MARK: Other nodes' listeners
+
+    func clusterChanged(_ event: ClusterEvent) {
+        switch event {
+        case .note(.listener(let note), let node, let isPresent): take(note, from: node, isPresent: isPresent)
+        case .nodeGone(let node): forget(node)
+        case .membersChanged: findOlderNodes()
+        case .note: break
+        }
+    }
+
+    private static func session(of note: ListenerNote, at node: String?) -> ListenerSession {
+        ListenerSession(agent: note.agent, listener: note.listener, node: node)
+    }
+
+    private func take(_ note: ListenerNote, from node: String, isPresent: Bool) {
+        let endpoint = note.endpoint.text
+        let session = Self.session(of: note, at: node)
+        if isPresent { return change(endpoint) { $0.add(session, of: endpoint) } }
+        let departure = departure(isInDrain: registry.routes.remote.node(node)?.status == .draining)
+        change(endpoint) { $0.remove(session, of: endpoint, departure: departure) }
+        reviewSoon()
+    }
+
+    /// The clients of an unreachable node's listeners have had their wait.
+    private func forget(_ node: String) {
+        let departure = registry.unreachableSince[node] == nil ? departure(isInDrain: true) : nil
+        for endpoint in sessions.endpoints {
+            for session in sessions.open(of: endpoint, at: node) {
+                change(endpoint) { $0.remove(session, of: endpoint, departure: departure) }
+            }
+        }
+        reviewSoon()
+    }
+
+    private func findOlderNodes() {
+        let older = Set((cluster()?.known ?? [:]).values.filter { !$0.supports(.affinity) }.map(\.id))
+        guard exchange(&olderNodes, with: older) != older else { return }
+        for endpoint in sessions.endpoints where sessions.hasSeveralListeners(endpoint) { registry.listenersChanged(endpoint) }
+    }
+
+    // MARK: Changes
+
+    private func departure(isInDrain: Bool) -> ListenerSession.Departure {
+        ListenerSession.Departure(at: loop.now, deadline: loop.now + settings.reconnectWait.time(isAfterDrain: isInDrain))
+    }
+
+    /// Workers have a list only while there are several listeners.
+    private func change(_ endpoint: String, _ apply: (inout ListenerSessions) -> Void) {
+        let hadList = sessions.hasSeveralListeners(endpoint)
+        apply(&sessions)
+        if hadList || sessions.hasSeveralListeners(endpoint) { registry.listenersChanged(endpoint) }
+    }
+
+    private func reviewSoon() {
+        if !timer.isScheduled, sessions.hasDepartures || !unsettled.isEmpty { timer.schedule(after: Self.reviewTime) }
+    }
+
+    private func review() {
+        sessions.forgetDepartures(dueAt: loop.now)
+        for endpoint in exchange(&unsettled, with: []) { read(endpoint.text) }
+        reviewSoon()
+    }
+}
+
+/// The settings and rules that decide about affinity. Most changes of a configuration leave them alone.
+private struct AffinitySettings: Equatable {
+    private var usual = AffinityChoice.off
+    private var listed: [EndpointRule] = []
+    private var ofTenants: [String: [EndpointRule]] = [:]
+    private var added: [GuardList] = []
+    private(set) var reconnectWait = ReconnectWait()
+
+    init() {}
+
+    init(_ config: ServerConfig, guards: [GuardList]) {
+        usual = config.proxy.visitors.affinity
+        reconnectWait = config.proxy.reconnectWait
+        if config.rules.endpoints.setAffinity { listed = config.rules.endpoints }
+        for tenant in config.upstream.tenants where tenant.endpoints.setAffinity { ofTenants[tenant.id] = tenant.endpoints }
+        added = guards.filter { $0.affinity != nil }
+    }
+
+    var isSetByRule: Bool { !listed.isEmpty || !ofTenants.isEmpty || !added.isEmpty }
+    var isUsed: Bool { usual != .off || isSetByRule }
+}

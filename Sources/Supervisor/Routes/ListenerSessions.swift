@@ -1,0 +1,64 @@
+// The sessions of the endpoints with affinity, at all nodes, and those that have just ended. Pure.
+
+import PikoBase
+import PikoControl
+
+/// Endpoint to sessions.
+struct ListenerSessions {
+    private var sessions: [ExactName: [ListenerSession]] = [:]
+    private var withDepartures: Set<ExactName> = []
+
+    var endpoints: [String] { sessions.keys.map(\.text) }
+    var hasDepartures: Bool { !withDepartures.isEmpty }
+
+    /// The open sessions at a node. Nil stands for this node.
+    func open(of endpoint: String, at node: String?) -> [ListenerSession] {
+        (sessions[endpoint] ?? []).filter { $0.node == node && $0.departure == nil }
+    }
+
+    /// Whether clients have a choice. The sessions of one listener are alike.
+    func hasSeveralListeners(_ endpoint: String) -> Bool {
+        guard let all = sessions[endpoint] else { return false }
+        return all.contains { !$0.hasSameListener(as: all[0]) }
+    }
+
+    /// An unknown listener is most likely a restarted agent, so nobody waits for those that have left.
+    mutating func add(_ session: ListenerSession, of endpoint: String) {
+        var all = sessions.removeValue(forKey: ExactName(endpoint)) ?? []
+        if !all.contains(where: session.hasSameListener) { all.removeAll { $0.departure != nil } }
+        all.removeAll { $0.agent == session.agent && $0.node == session.node }
+        all.append(session)
+        sessions[endpoint] = all
+    }
+
+    /// Without a `departure`, nobody waits for the listener. One without a number could not be recognised anyway.
+    mutating func remove(_ session: ListenerSession, of endpoint: String, departure: ListenerSession.Departure?) {
+        guard let index = sessions[endpoint]?.firstIndex(of: session), var all = sessions.removeValue(forKey: ExactName(endpoint))
+        else { return }
+        let hasRoom = all.count(where: { $0.departure != nil }) < ListenerList.sessionsMax
+        if let departure, session.listener != 0, hasRoom {
+            all[index].departure = departure
+            withDepartures.insert(ExactName(endpoint))
+        } else {
+            all.remove(at: index)
+        }
+        if !all.isEmpty { sessions[endpoint] = all }
+    }
+
+    mutating func forgetDepartures(dueAt now: Instant) {
+        for name in exchange(&withDepartures, with: []) {
+            let kept = (sessions[name] ?? []).filter { now < $0.departure?.deadline ?? .never }
+            sessions[name] = kept.isEmpty ? nil : kept
+            if kept.contains(where: { $0.departure != nil }) { withDepartures.insert(name) }
+        }
+    }
+
+    /// What a worker needs; nil if clients have no choice. `olderNodes`: their notes date from before a rollback.
+    func list(of endpoint: String, holders: @autoclosure () -> [String], olderNodes: Set<String>) -> ListenerList? {
+        guard hasSeveralListeners(endpoint), let all = sessions[endpoint] else { return nil }
+        let current = all.filter { $0.node.map(olderNodes.contains) != true }
+        // Open sessions come first, because a long list is cut.
+        let sorted = current.sorted { ($0.departure == nil ? 0 : 1, $0.agent) < ($1.departure == nil ? 0 : 1, $1.agent) }
+        return ListenerList(sorted, isComplete: olderNodes.isEmpty || olderNodes.isDisjoint(with: holders()))
+    }
+}

@@ -1,0 +1,86 @@
+// What workers hear about the listeners of an endpoint with affinity, and how those travel in notes and messages.
+
+import PikoBase
+import PikoControl
+import PikoGossip
+import Testing
+
+@testable import PikoSupervisor
+
+@Suite struct ListenerSessionsTests {
+    private static let start = Instant(nanoseconds: 1_000_000_000_000)
+    private let left = ListenerSession.Departure(at: start, deadline: start + .seconds(2))
+    private let first = ListenerSession(agent: 1, listener: 7, node: nil)
+    private let second = ListenerSession(agent: 2, listener: 8, node: "node x")
+
+    private func table(_ sessions: [ListenerSession]) -> ListenerSessions {
+        var table = ListenerSessions()
+        for session in sessions { table.add(session, of: "e") }
+        return table
+    }
+
+    private func list(_ table: ListenerSessions, older: Set<String> = []) -> ListenerList? {
+        table.list(of: "e", holders: ["node x"], olderNodes: older)
+    }
+
+    @Test func oneListenerNeedsNoList() {
+        #expect(list(table([first, ListenerSession(agent: 3, listener: 7, node: "y")])) == nil)
+        #expect(list(table([second, first, second])) == ListenerList([first, second], isComplete: true))
+    }
+
+    @Test func aDepartureLastsUntilItsDeadlineOrANewListener() {
+        var sessions = table([first, second])
+        sessions.remove(first, of: "e", departure: left)
+        sessions.add(ListenerSession(agent: 3, listener: 8, node: "y"), of: "e")
+        sessions.forgetDepartures(dueAt: Self.start + .seconds(1))
+        #expect(list(sessions)?.sessions.map(\.departure) == [nil, nil, left])
+
+        var restarted = sessions
+        restarted.add(ListenerSession(agent: 4, listener: 9, node: nil), of: "e")
+        #expect(list(restarted)?.sessions.map(\.agent) == [2, 3, 4])
+        sessions.forgetDepartures(dueAt: left.deadline)
+        #expect(list(sessions) == nil && !sessions.hasDepartures)
+    }
+
+    @Test func nobodyWaitsForAnOriginalAgent() {
+        let original = ListenerSession(agent: 3, listener: 0, node: nil)
+        var sessions = table([original])
+        sessions.remove(original, of: "e", departure: left)
+        #expect(sessions.endpoints.isEmpty)
+    }
+
+    @Test func theNotesOfAnOlderNodeAreIgnored() {
+        #expect(list(table([first, second]), older: ["node x"]) == ListenerList([first], isComplete: false))
+        #expect(list(table([first, second]), older: ["y"])?.isComplete == true)
+    }
+
+    @Test func listsAndDeparturesAreBounded() {
+        let many = (1...300).map { ListenerSession(agent: UInt64($0), listener: UInt32($0), node: nil) }
+        var sessions = table(many)
+        #expect(list(sessions)?.sessions.count == 256 && list(sessions)?.isComplete == false)
+        for session in many { sessions.remove(session, of: "e", departure: left) }
+        #expect(list(sessions)?.sessions.count == 256 && list(sessions)?.isComplete == true)
+    }
+
+    @Test func aListSurvivesItsMessage() {
+        let list = ListenerList([first, second, ListenerSession(agent: .max, listener: .max, node: "y", departure: left)], isComplete: true)
+        var fields = ControlFields()
+        #expect(ListenerList(fields) == nil)
+        fields.set(.listeners, bytes: list.bytes + "\n1 2\nx 1 0 0".utf8)
+        #expect(ListenerList(fields) == list)
+    }
+
+    @Test func malformedNotesAreIgnored() {
+        let note = GossipNote.listener(ListenerNote(agent: 0xab, listener: 0xc, endpoint: ExactName("acme/e")))
+        #expect(note.text == "//listener ab c acme/e" && GossipNote(note.text) == note)
+        for words in ["", "1 2", "x 2 e", "1 x e", "1 123456789 e", "11111111111111111 2 e", "1 2 e f", "-1 2 e"] {
+            #expect(GossipNote("//listener \(words)") == nil)
+        }
+    }
+
+    @Test func onlyRulesWithAffinityNeedTheCapability() {
+        #expect(Capability(sharedKey: "endpoints", texts: ["match=a&timeout=1s", "match=b&affinity=off"]) == .affinity)
+        #expect(Capability(sharedKey: "endpoints", texts: ["match=affinity&timeout=1s"]) == nil)
+        #expect(Capability(sharedKey: "proxy.affinity", texts: ["cookie"]) == nil)
+    }
+}

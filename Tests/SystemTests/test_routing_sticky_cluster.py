@@ -1,0 +1,279 @@
+"""A sticky client keeps its replica, whichever node it enters at (docs/load-sharing.md)."""
+
+import contextlib
+import json
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import support.joined
+from peer import agent as agents
+from peer.http1 import request, response, wait_until
+from programs import BIN, SLOW
+from support import releases
+from support.domain import piko, succeeds
+from support.joined import joined  # noqa: F401
+from support.reload import command, configure
+from support.sticky import DEADLINE, ENDPOINT, BalancedCluster, listener_notes
+
+MODES = ["cookie", "address"]
+
+
+class Client:
+    """Has an address and a cookie jar, and opens a connection for each request."""
+
+    def __init__(self, number, headers):
+        self.headers = {**headers, "X-Forwarded-For": f"198.51.100.{number}"}
+
+    def ask(self, address, method="GET"):
+        body = b"call" * (method == "POST")
+        return self.take(request(address, method, headers=list(self.headers.items()), body=body, timeout=DEADLINE))
+
+    def take(self, answer):
+        if answer.has("set-cookie"):
+            self.headers["Cookie"] = answer.get("set-cookie").split(";")[0]
+        return answer.body.decode() if answer.status == 200 else f"{answer.status} {answer.get('x-piko-cause')}"
+
+
+class Replicas:
+    """Services that answer with their names."""
+
+    def __init__(self, service):
+        self.service, self.sick = service, set()
+
+    def port(self, name):
+        def answer(seen):
+            return response(503 if "/health" in seen.start and name in self.sick else 200, body=name.encode())
+
+        return self.service(agents.Recorder(answer)).port
+
+
+@pytest.fixture
+def replicas(service):
+    return Replicas(service)
+
+
+@pytest.fixture
+def site(clusters, peers, program):
+    with contextlib.ExitStack() as stack:
+        yield lambda *arguments, **options: stack.enter_context(BalancedCluster(clusters, peers, program, *arguments, **options))
+
+
+def clients_of(names, site):
+    """Two clients for each replica, with its name."""
+    found = {}
+    for number in range(1, 200):
+        client = Client(number, site.headers)
+        name = client.ask(site.front.address)
+        assert name in names
+        if list(found.values()).count(name) < 2:
+            found[client] = name
+        if len(found) == 2 * len(names):
+            return found
+    raise AssertionError(f"some replicas get no clients: {list(found.values())}")
+
+
+def answers(client, nodes):
+    return {client.ask(node.proxy, method) for node in nodes for method in ("GET", "POST")}
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    "affinity, tenant, security",
+    [
+        ("cookie", "acme", "tls"),
+        ("address", None, "plain"),
+        pytest.param("cookie", None, "plain", marks=pytest.mark.soak),
+        pytest.param("address", "acme", "tls", marks=pytest.mark.soak),
+    ],
+)
+def test_no_client_changes_its_replica_when_nodes_upgrade_drain_and_restart(site, replicas, affinity, tenant):
+    # On a busy machine, an agent may need more than the default's 2 s to reconnect.
+    site = site(affinity, tenant, reconnect_wait=f"{10 * SLOW}s")
+    for name in "ab":
+        site.agent(replicas.port(name), "--connect.transport", "direct")
+    site.wait_listeners(2)
+    clients = clients_of("ab", site)
+    stop = threading.Event()
+
+    def visit(client):
+        seen = set()
+        while not stop.wait(0.05):
+            # A node that stops may close a connection that the balancer has just opened.
+            with contextlib.suppress(ConnectionError, EOFError):
+                seen.add(client.ask(site.front.address))
+        return seen
+
+    def check():
+        assert {client: answers(client, site.nodes) for client in clients} == {client: {name} for client, name in clients.items()}
+
+    with ThreadPoolExecutor(len(clients)) as pool:
+        visits = [pool.submit(visit, client) for client in clients]
+        try:
+            site.disturb(check)
+        finally:
+            stop.set()
+    assert [visit.result() for visit in visits] == [{name} for name in clients.values()]
+
+
+@pytest.mark.parametrize("affinity", MODES)
+def test_only_the_clients_of_a_failed_replica_move(site, replicas, affinity):
+    site = site(affinity)
+    health = ["--health.path", "/health", "--health.interval", "200ms", "--health.fall", "1", "--health.rise", "1"]
+    first, second, _ = site.nodes
+    running = {name: site.agent(replicas.port(name), *health, at=node) for name, node in zip("abc", (first, first, second), strict=True)}
+    site.wait_listeners(3)
+    clients = clients_of("abc", site)
+
+    def check(failed):
+        for client, name in clients.items():
+            [now] = answers(client, site.nodes)
+            assert now in set("abc") - set(failed) if name in failed else now == name
+            clients[client] = now
+
+    replicas.sick.add("c")
+    second.wait_log("an agent's service is not healthy")
+    check("c")
+    assert running["a"].stop() == 0
+    check("ac")
+    replicas.sick.add("b")
+    first.wait_log("an agent's service is not healthy")
+    assert answers(next(iter(clients)), site.nodes) == {"503 service_unhealthy"}
+
+
+@pytest.mark.parametrize("affinity", MODES)
+def test_the_clients_of_a_killed_node_fail_over(site, replicas, affinity):
+    site = site(affinity)
+    for name, node in zip("ab", site.nodes, strict=False):
+        site.agent(replicas.port(name), at=node)
+    site.wait_listeners(2)
+    clients = clients_of("ab", site)
+    site.nodes[0].kill()
+    assert {answer for client in clients for answer in answers(client, site.nodes[1:])} == {"b"}
+
+
+def test_a_new_listener_ends_the_wait(site, replicas):
+    site = site("cookie", reconnect_wait=f"{2 * DEADLINE}s")
+    running = {name: site.agent(replicas.port(name), at=node) for name, node in zip("ab", site.nodes, strict=False)}
+    site.wait_listeners(2)
+    client = next(client for client, name in clients_of("ab", site).items() if name == "a")
+    assert running["a"].stop() == 0
+    site.wait_listeners(1)
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(client.ask, site.nodes[1].proxy)
+        time.sleep(0.5)
+        assert not waiting.done()
+        site.agent(replicas.port("c"), at=site.nodes[0])
+        assert waiting.result() in ("b", "c")
+
+
+def test_malformed_cookies_are_ignored_and_original_agents_are_sticky(site, replicas, peers):
+    site = site("cookie")
+    for name, node in zip("ab", site.nodes, strict=False):
+        agent = peers.call(agents.Agent.connect(node.upstream, ENDPOINT, agents.Recorder(body=name.encode())))
+        site.callback(lambda agent=agent: peers.call(agent.close()))
+    site.wait_listeners(2)
+    for client, name in clients_of("ab", site).items():
+        assert answers(client, site.nodes) == {name}
+    key = client.headers["Cookie"].split("=")[0]
+    for value in "", "-", "zz-1", "1" * 5_000, "0-0", "ffffffff-ffffffff", "\xff":
+        client.headers["Cookie"] = f"{key}={value}"
+        assert answers(client, site.nodes) in ({"a"}, {"b"})
+
+
+def test_endpoints_without_affinity_cost_no_gossip(clusters, program, replicas):
+    rules = [{"match": "off-*", "affinity": "off"}]
+    config = {"endpoints": rules, "proxy": {"affinity": "cookie"}}
+    node = clusters.node(config=json.dumps(config))
+    for name in "off-one", "on":
+        program("agent", "http", name, replicas.port(name), "--connect.url", node.upstream_url).wait_log("^connected$")
+        assert request(node.proxy, host=f"{name}.example.com").has("set-cookie") == (name == "on")
+    assert len(listener_notes(node, node)) == 1
+    configure(node, json.dumps({**config, "proxy": {}}))
+    assert command(node, "reload")[0] == 0
+    assert listener_notes(node, node) == []
+    configure(node, json.dumps({"endpoints": [{"match": "on", "affinity": "sticky"}]}))
+    code, text = command(node, "reload")
+    assert code == 1 and "is not off, address or cookie" in text
+    node.expected_errors.append("is not off, address or cookie")
+
+
+def share(program, replicas, places):
+    token = places[0].invite("ada")
+    for name, node in zip("ab", places, strict=True):
+        program("agent", "http", "ada-web", replicas.port(name), *node.agent_flags(token)).wait_log("^connected$")
+
+
+def roam(client, nodes):
+    return {client.take(node.get("ada-web", headers=list(client.headers.items()))) for node in nodes for _ in range(3)}
+
+
+def test_piko_rules_sets_affinity_beside_the_guards(joined, program, replicas):  # noqa: F811
+    nodes = joined(2).nodes
+    share(program, replicas, nodes)
+    control = nodes[0].control
+
+    def is_sticky():
+        return len(roam(Client(1, {}), nodes)) == 1
+
+    assert "affinity of ada-web is now cookie" in succeeds("rules", "add", "ada-web", "--affinity", "cookie", *control)
+    wait_until(is_sticky, DEADLINE, "affinity")
+    succeeds("rules", "add", "ada-*", "--affinity", "off", *control)
+    succeeds("rules", "add", "ada-web", "--allow-ip", "127.0.0.0/8", *control)
+    assert "an address in 127.0.0.0/8 (affinity: cookie)" in succeeds("rules", "list", *control)
+    wait_until(is_sticky, DEADLINE, "the longer pattern to win")
+    assert piko("rules", "add", "ada-web", "--affinity", "sticky", *control).returncode == 2
+    succeeds("rules", "remove", "ada-web", *control)
+    wait_until(lambda: roam(Client(1, {}), nodes) == {"a", "b"}, DEADLINE, "no affinity")
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_800)
+def test_a_node_of_0_10_0_keeps_the_key_out(joined, program, replicas, monkeypatch, tmp_path):  # noqa: F811
+    old = releases.built(releases.VERSION_0_10_0)
+    with monkeypatch.context() as patch:
+        patch.setattr(support.joined, "BIN", old)
+        nodes = new, older = joined(2).nodes
+    rules = {"endpoints": [{"match": "ada-web", "affinity": "address"}]}
+    (tmp_path / "tenant.json").write_text(json.dumps(rules))
+    changes = [
+        lambda: piko("rules", "add", "ada-web", "--affinity", "address", *new.control),
+        lambda: new.apply(rules),
+        lambda: piko("tenants", "put", "acme", tmp_path / "tenant.json", *new.control),
+    ]
+    undoings = [
+        lambda: piko("rules", "remove", "ada-web", *new.control),
+        lambda: new.apply({"endpoints": []}),
+        lambda: piko("tenants", "remove", "acme", *new.control),
+    ]
+
+    def switch(node, programs):
+        return node.run("upgrade", "--binary", programs / "piko")
+
+    def check_mixed():
+        """As in 0.10.0, each node serves its own replica."""
+        wait_until(lambda: [roam(Client(1, {}), [node]) for node in nodes] == [{"a"}, {"b"}], DEADLINE, "local replicas")
+        wait_until(lambda: "upgrade it first" in new.run("apply", tmp_path / "tenant.json", "--dry-run").stderr, DEADLINE, "its version")
+        for change in changes:
+            refused = change()
+            assert refused.returncode == 1 and "upgrade it first" in refused.stderr, refused
+
+    share(program, replicas, nodes)
+    assert new.apply({"proxy": {"affinity": "address"}}).returncode == 0
+    assert switch(new, BIN).returncode == 0
+    check_mixed()
+
+    assert switch(older, BIN).returncode == 0
+    wait_until(lambda: len(roam(Client(1, {}), nodes)) == 1, DEADLINE, "one replica")
+    for change, undo in zip(changes, undoings, strict=True):
+        wait_until(lambda change=change: change().returncode == 0, DEADLINE, lambda change=change: change().stderr, 0.5)
+        refused = switch(new, old)
+        assert refused.returncode == 1 and "the other version can't read" in refused.stderr, refused
+        done = undo()
+        assert done.returncode == 0, done.stderr
+
+    # Its notes outlast the rollback.
+    assert switch(older, old).returncode == 0
+    check_mixed()
