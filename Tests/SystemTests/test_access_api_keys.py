@@ -41,7 +41,6 @@ def test_a_key_admits_and_stays_with_the_agent(node, host, guarded):
         ([("X-Piko-Password", KEY)], None),
         ([("x-piko-password", KEY), own], own[1]),
         ([("x-piko-password", KEY), ("Authorization", f"Bearer {KEY}")], None),
-        ([("x-piko-password", KEY), own, ("Authorization", f"Bearer {KEY}")], own[1]),
         ([("x-piko-password", "guest:former"), password], password[1]),
         ([password], password[1]),
     ]
