@@ -1,10 +1,13 @@
 """A node and an agent that run under callgrind."""
 
+import ssl
 from argparse import Namespace
+from contextlib import closing
+from http.client import HTTPSConnection
 from pathlib import Path
 
-from . import callgrind, loads
-from .deployment import DOMAIN, Deployment
+from . import callgrind, loads, peer_tls
+from .deployment import DOMAIN, Deployment, hosts
 from .processes import Program
 from .production import Figures
 from .systems import Bench, System
@@ -15,8 +18,10 @@ WARM_REQUESTS = 4_000
 
 
 class Counted(Deployment):
-    def __init__(self, *callgrind_flags: str) -> None:
+    def __init__(self, *callgrind_flags: str, affinity: str = "off") -> None:
         super().__init__(Namespace(workers=1))
+        self.affinity = affinity
+        self.replicas = 1 if affinity == "off" else 2
         self.flags = ["--instr-atstart=no", "--trace-children=yes", "--trace-children-skip=*/piko", *callgrind_flags]
 
     def launch(self, bench: Bench, command: str, *words: object) -> Program:
@@ -27,7 +32,7 @@ class Counted(Deployment):
 
     def start(self, bench: Bench) -> System:
         # Valgrind makes system calls that a worker may not.
-        server, state, port = self.start_first_node(bench, "--server.seccomp=false")
+        server, state, port = self.start_first_node(bench, "--server.seccomp=false", "--proxy.affinity", self.affinity)
         agent = self.start_agent(bench, "ada", state, f"https://127.0.0.1:{port}")
         return System("piko-default", port, {"server": server, "agent": agent}, "https")
 
@@ -39,6 +44,14 @@ def counted_pids(system: System) -> dict[str, int]:
 
 def read_counts(bench: Bench, system: System) -> Figures:
     return {role: callgrind.instructions(bench.folder, pid) for role, pid in counted_pids(system).items()}
+
+
+def affinity_cookie(bench: Bench, system: System) -> str:
+    """What a returning visitor sends; empty if the server sets no cookie."""
+    context = ssl.create_default_context(cafile=peer_tls.make_certificate(bench.folder))
+    with closing(HTTPSConnection("127.0.0.1", system.port, timeout=60, context=context)) as connection:
+        connection.request("GET", "/bytes/4096", headers={"Host": hosts("ada")[0]})
+        return connection.getresponse().getheader("Set-Cookie", "").partition(";")[0]
 
 
 def visit(bench: Bench, system: System, kind: str, connections: int) -> list[object]:

@@ -73,6 +73,8 @@ class Deployment:
     log_formats: list[str] = []
     columns = ["rate", "server_us", "agent_us", "cpu_us", "p50", "p99", "gb_s", "server_s_gb", "agent_s_gb", "cpu_s_gb"]
     compared = ["cpu_us", "p99", "cpu_s_gb"]
+    # An agent's listeners for each endpoint.
+    replicas = 1
 
     def __init__(self, options: Namespace) -> None:
         self.options = options
@@ -97,10 +99,11 @@ class Deployment:
             "connect": {"url": url, "token": words[words.index("--token") + 1].partition("~")[0], "tls": tls},
             "listeners": [{"endpoint_id": host.partition(".")[0], "addr": f"127.0.0.1:{bench.service_port}", **keys} for host in hosts(user)],
         }
+        config["listeners"] = list(config["listeners"]) * self.replicas
         path = bench.folder / f"agent-{bench.started}.yaml"
         path.write_text(json.dumps(config, indent=1))
         agent = self.launch(bench, "agent", "start", "--config.path", path, "--grace-period", "1s")
-        agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS}}}', timeout=START_SECONDS)
+        agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS * self.replicas}}}', timeout=START_SECONDS)
         return agent
 
     def start_first_node(self, bench: Bench, *words: object) -> tuple[Program, Path, int]:
