@@ -106,7 +106,10 @@ final class ConnectionTable {
         do {
             switch isSorted || isAnnounced ? .plain : tls.beginning(listener) {
             case .plain: channel = try Stream(loop, adopting: descriptor)
-            case .secure(let context): channel = try TLSChannel(tls.engine, adopting: descriptor, context: context)
+            case .secure(let context):
+                let secure = try TLSChannel(tls.engine, adopting: descriptor, context: context)
+                secure.client = SocketAddress(encoded: peer.bytes.span)
+                channel = secure
             case .refused:
                 entrances.lost(listener, peer)
                 return withoutCertificate(listener)
