@@ -9,6 +9,13 @@ import Testing
 /// Kinds of sockets, and how many pipes there may be.
 private let variants: [(transport: Transport, pipes: Int)] = [(.tcp, 64), (.tcp, 0), (.unix, 64), (.unix, 0)]
 
+/// How a flow ends before its last byte.
+enum PumpEnding: CaseIterable {
+    case targetIsReset
+    case targetIsClosed
+    case sourceIsClosed
+}
+
 /// Two connections joined by pumps: `outer` ─ `left` ⇄ `right` ─ `far`. The inner two are the relay's.
 private struct Chain {
     let loop: Loop
@@ -210,6 +217,41 @@ extension ReactorTests {
                 #expect(chain.leftEvents.bytes.suffix(3) == [7, 7, 7])
                 chain.closeAll()
             }
+        }
+
+        /// Pipes are reused, so bytes that stay in one would reach the next visitor.
+        @Test(arguments: backends, PumpEnding.allCases)
+        func bytesInThePipeEndWithTheirFlow(_ backend: BackendChoice, _ ending: PumpEnding) throws {
+            var limits = LoopLimits()
+            limits.pipesMax = 1
+            let loop = try Loop(backend: backend, limits: limits)
+            let first = try Chain(loop)
+            let next = try Chain(loop)
+            first.far.pauseReading()
+            #expect(first.left.pump(to: first.right, length: 1 << 30))
+            let piece = [UInt8](repeating: 1, count: 500_000)
+            wait(loop, "bytes that stay in the pipe") {
+                if first.outer.isWritable { first.outer.write(piece.span) }
+                let taken = first.right.takenBytes
+                pump(loop, for: .milliseconds(20))
+                return first.right.takenBytes == taken && first.left.pumpedBytes > taken && loop.counters.pipes == 1
+            }
+            switch ending {
+            case .targetIsReset:
+                first.far.abort()
+                wait(loop, "failure told") { first.rightEvents.log == ["failed"] }
+            case .targetIsClosed: first.right.closeNow()
+            case .sourceIsClosed: first.left.closeNow()
+            }
+            let bytes = randomBytes(1_000_000, seed: 6)
+            let spliced = loop.counters.pumpBytesSpliced
+            #expect(next.left.pump(to: next.right, length: UInt64(bytes.count)))
+            next.outer.write(bytes.span)
+            wait(loop, "the next flow") { next.server.bytes.count >= bytes.count }
+            expectSame(next.server.bytes, bytes)
+            #expect(loop.counters.pumpBytesSpliced > spliced, "the next flow used a pipe")
+            for stream in [first.outer, first.left, first.right, first.far] { stream.closeNow() }
+            next.closeAll()
         }
 
         @Test(arguments: backends)
