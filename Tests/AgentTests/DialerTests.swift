@@ -94,13 +94,14 @@ import Testing
         #expect(error.description == "connect: Connection refused")
     }
 
+    /// The resolver refuses an empty label by itself, so the test needs no answer from a DNS server.
     @Test func nameThatDoesNotExist() throws {
         let harness = try Harness()
-        guard case .failure(.unresolved(let text)) = dial(harness, harness.dialer(80, host: "no-such-host.invalid")) else {
+        guard case .failure(.unresolved(let text)) = dial(harness, harness.dialer(80, host: "no-such-host..invalid")) else {
             Issue.record("resolved a name under .invalid")
             return
         }
-        #expect(text.hasPrefix("lookup no-such-host.invalid: "))
+        #expect(text.hasPrefix("lookup no-such-host..invalid: "))
     }
 
     @Test func cancelledDialTellsNothing() throws {

@@ -64,7 +64,7 @@ private func addresses(_ texts: [String]) -> [SocketAddress] {
         #expect(book.address("localhost:8000") == nil)
         let isKnown = loop.turn { changed == ["localhost:8000"] }
         #expect(isKnown && book.address("localhost:8000")?.isLoopback == true)
-        for text in ["", "nothing", "localhost:0", ":5", "a b:5", "no-such-host.invalid:5"] { #expect(book.address(text) == nil) }
+        for text in ["", "nothing", "localhost:0", ":5", "a b:5", "no-such-host..invalid:5"] { #expect(book.address(text) == nil) }
         let isOver = loop.turn { loop.openHandles == 0 }
         #expect(isOver && changed.count == 1)
     }
@@ -179,7 +179,7 @@ private func addresses(_ texts: [String]) -> [SocketAddress] {
     @Test func failsWhenTheTimeIsOver() throws {
         let loop = try Loop(backend: .epoll)
         let seen = Seen()
-        let join = join(loop, ["127.0.0.2", "no-such-host.invalid"], seen, timeout: .milliseconds(200))
+        let join = join(loop, ["127.0.0.2", "no-such-host..invalid"], seen, timeout: .milliseconds(200))
         let isOver = loop.turn { join.state == .failed }
         #expect(isOver && !join.holdsReadiness)
         join.joined()

@@ -226,10 +226,10 @@ private final class LinkPair {
     @Test func namesTheKeyOfAnUnknownHost() throws {
         let loop = try Loop(backend: .epoll)
         do {
-            try ListenerTable(loop).bind(.proxy, key: "proxy.bind_addr", address: BindAddress(host: "no-such-host.invalid", port: 1))
+            try ListenerTable(loop).bind(.proxy, key: "proxy.bind_addr", address: BindAddress(host: "no-such-host..invalid", port: 1))
             Issue.record("bound")
         } catch {
-            #expect("\(error)".hasPrefix("config: proxy.bind_addr: cannot listen on no-such-host.invalid:1: "))
+            #expect("\(error)".hasPrefix("config: proxy.bind_addr: cannot listen on no-such-host..invalid:1: "))
         }
     }
 }
