@@ -16,6 +16,7 @@ import Testing
         for _ in 0..<2_000 {
             version += UInt64(1 + random.below(3))
             var changed: [String] = []
+            let before = table
             if random.below(50) == 0 {
                 let size = 8 + random.below(30)
                 table.write(EntryTable.sizeSlot, "", UInt32(size), version: version, changed: &changed)
@@ -29,6 +30,9 @@ import Testing
                 table.write(slot, text, count, version: version, changed: &changed)
                 slots[slot] = (text, count, version)
             }
+            // Routes follow the names that a write reports.
+            let unreported = Set(before.slots.map(\.text) + table.slots.map(\.text)).subtracting(changed + [""])
+            #expect(unreported.allSatisfy { table.count(of: $0) == before.count(of: $0) })
             // An endpoint's slot is the one that was written last with it; one that was named in a slot written over is gone.
             var order: [UInt64] = []
             table.forEach(after: 0) { slot, entry in
