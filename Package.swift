@@ -216,8 +216,8 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Authentication", "Base", "Config", "Control", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState",
-                "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
+                "Agent", "Authentication", "Base", "Config", "Control", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory",
+                "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
             ]),
         tests(
             "WorkerTests",

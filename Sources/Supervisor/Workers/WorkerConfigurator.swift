@@ -8,7 +8,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// What a worker needs to know to get from one configuration to another.
-private struct SettingsDifference {
+struct SettingsDifference {
     let hasOtherSettings: Bool
     let hasOtherCredentials: Bool
     let hasOtherRoutes: Bool
