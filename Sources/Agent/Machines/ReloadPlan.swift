@@ -62,6 +62,7 @@ struct ReloadPlan: Equatable {
         if first.ioBackend != new.ioBackend { keys.append("io_backend") }
         if first.device.enrolmentTokenFile != new.device.enrolmentTokenFile { keys.append("enrol") }
         if first.device.stateFolder != new.device.stateFolder { keys.append("state_dir") }
+        if first.output != new.output { keys.append("log.format") }
         return keys
     }
 
