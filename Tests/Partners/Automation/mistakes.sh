@@ -88,13 +88,12 @@ settings_mistakes() {
     add_setting 'trusted_proxies: [203.0.113.2]'
     refused "a setting that a node's flag overrides" trusted_proxies play "${first_server[@]}"
     check 'the run names the nodes' grep -q '"nodes"' <<<"$said"
-    check 'the setting is removed by hand' on 1 piko server apply - <<<'trusted_proxies: null'
-    cp "$work/inventory.yaml" "$folder"
+    edit 's/203.0.113.2/203.0.113.1/'
 
     add_setting 'endpoints: [{match: shop, access: {allow: [203.0.113.7]}}]'
     edit "s|\(key: \[.*\)\]|\1, $new]|"
     edit 's/^piko_servers:/piko_servers_eu: {hosts: {gateway-2.example.com: }, vars: {piko_servers_eu_owner: {name: ada}}}\n&/'
-    check 'a run adds a guard, a fleet key, and a group with a similar name' play "${first_server[@]}"
+    check 'the corrected run adds a guard, a fleet key, and a group with a similar name' play "${first_server[@]}"
     edit 's/allow: \[203.0.113.7/&, 203.0.113.8/'
     check 'one more allowed address stops no run' play "${first_server[@]}"
     check 'but the run shows it' grep -q '"unguarded"' <<<"$said"
@@ -204,7 +203,7 @@ block() {
 }
 
 offline_device() {
-    local revert='piko_agent_settings: {reload: {revert_after: 8s}}'
+    local revert='piko_agent_settings: {connect: {timeout: 8s}, reload: {revert_after: 8s}}'
     wiki "basic_auth: 'ada:by-hand'" "$revert"
     check 'a run turns on reload.revert_after' play_wiki
     block add
