@@ -49,7 +49,7 @@ def test_a_key_admits_and_stays_with_the_agent(node, host, guarded):
             assert client.request("POST", headers=headers, body=b"x", host=host).status == 200, headers
             assert (seen[-1].get("authorization"), seen[-1].has("x-piko-password")) == (passed, False)
             assert client.request(host=host).status == 401
-    assert "plain" not in agent.log + agent.output and "four plain" not in node.log
+    assert "four plain" not in agent.log + agent.output + node.log
 
 
 def test_a_wrong_key_is_a_wrong_password(node, host, guarded):

@@ -224,7 +224,7 @@ def test_piko_rules_sets_affinity_beside_the_guards(joined, program, replicas): 
     succeeds("rules", "add", "ada-web", "--allow-ip", "127.0.0.0/8", *control)
     assert "an address in 127.0.0.0/8 (affinity: cookie)" in succeeds("rules", "list", *control)
     wait_until(is_sticky, DEADLINE, "the longer pattern to win")
-    assert piko("rules", "add", "ada-web", "--affinity", "sticky", *control).returncode == 2
+    assert "must be off, address or cookie" in piko("rules", "add", "ada-web", "--affinity", "sticky", *control).stderr
     succeeds("rules", "remove", "ada-web", *control)
     wait_until(lambda: roam(Client(1, {}), nodes) == {"a", "b"}, DEADLINE, "no affinity")
 
