@@ -55,8 +55,10 @@ def test_the_bars_totals_add_up_to_its_length(new_node, browser):
     })"""
     rewrite(browser, "events?", hour)
     browser.show("endpoint?name=web")
-    entries = browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "#uptime-summary .badge"), "the totals")
-    assert [entry.text for entry in entries] == ["online 35 min", "slow 5 min", "failing 10 min", "unknown 10 min"]
+    read = "return [...document.querySelectorAll('#uptime-summary .badge')].map((one) => one.textContent).join(', ')"
+    totals = browser.wait(lambda: browser.execute_script(read), "the totals")
+    # The failure goes on while the page is open.
+    assert re.fullmatch(r"online 35 min, slow 5 min, failing 10 min( \d+ s)?, unknown 10 min", totals), totals
     assert_fits(browser, "bar")
 
 

@@ -147,7 +147,7 @@ let shown = {};
 function drawPresentBar() {
   const { events, page, readAt } = shown;
   const { from, now: then } = extent(events, page);
-  const now = then + performance.now() - readAt;
+  const now = then + Math.floor(performance.now() - readAt);
   const extend = (one) => Date.parse(one.end) === then ? { ...one, end: new Date(now).toISOString() } : one;
   drawBar(events, { ...page, watched: page.watched.map(extend), unwatched: page.unwatched.map(extend) }, { from, now });
 }
