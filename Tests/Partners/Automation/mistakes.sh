@@ -245,9 +245,8 @@ token_mistakes() {
     check 'and has enrolled' grep -q 'pump-[a-z0-9]\{20\}' <(on 8 journalctl --unit piko-agent --output cat)
 }
 
-# These restart nodes, so they follow the steady traffic.
-domain_changes() {
-    local n new=new.example.com
+stopped_members() {
+    local n
     keep_inventory
     for n in 1 2 3; do on "$n" systemctl stop piko-server; done
     edit 's/piko_domain: piko/piko_domain: pico/'
@@ -255,18 +254,27 @@ domain_changes() {
     cp "$work/inventory.yaml" "$folder"
     for n in 1 2 3; do on "$n" systemctl start --no-block piko-server; done
     eventually 'they return' lists 1 'active active active'
+}
 
-    cp -p "${disk[1]}/etc/piko/server.yaml" "$work/server.yaml"
-    echo 'mistyped: true' >>"${disk[1]}/etc/piko/server.yaml"
-    check "a member's broken file does not count as another domain" play --check --limit gateway-2.example.com
-    cp -p "$work/server.yaml" "${disk[1]}/etc/piko/server.yaml"
+set_up_by_hand() { on 1 piko server setup --trusted-proxies=203.0.113.1 "${flags[@]}" "$@"; }
 
+broken_file() {
+    echo '[]' >"${disk[1]}/etc/piko/revoked.yaml"
+    check 'a node gets a flag by hand' set_up_by_hand --domain "$domain" --server.revoked-tokens-file /etc/piko/revoked.yaml
+    echo nonsense >"${disk[1]}/etc/piko/revoked.yaml"
+    refused 'it breaks the configuration' revoked.yaml on 1 piko server check
+    check 'a run repairs that, although the node names no domain' play "${first_server[@]}"
+    check 'the configuration is valid again' on 1 piko server check
+}
+
+new_domain() {
+    local new=new.example.com
     publish "$new" 1 2 3
-    check 'one node gets a new domain by hand' \
-        on 1 piko server setup --domain "$new" --trusted-proxies=203.0.113.1 "${flags[@]}" --upstream.host "$domain"
+    check 'one node gets a new domain by hand' set_up_by_hand --domain "$new" --upstream.host "$domain"
     edit "s/piko_domain: .*/piko_domain: $new/; s/\(piko_server_flags: .*\)\]/\1, --upstream.host, $domain]/"
-    check 'a run gives it to the next' play --limit gateway-2.example.com
-    check 'which has it now' grep -q "domain: $new" <(on 2 piko server check)
+    add_setting "server: {domain: $new}\\n      upstream: {host: $domain}"
+    check 'a run gives it to the others' play --limit piko_servers
+    check 'they have it now' grep -q "domain: $new" <(on 3 piko server check)
 }
 
 mistakes() {
@@ -281,5 +289,8 @@ mistakes() {
     token_mistakes
     check_load
     check_stranger
-    domain_changes
+    # These restart nodes, so they follow the steady traffic.
+    stopped_members
+    broken_file
+    new_domain
 }
