@@ -98,30 +98,30 @@ let package = Package(
         .executable(name: "piko-demo-service", targets: ["PikoDemoService"]),
     ],
     targets: [
-        // Layer 0: the kernel's mechanisms, in C.
+        // The kernel's mechanisms, in C.
         .target(
             name: "PikoCIOCore", path: "Sources/CIOCore",
             cSettings: cSettings + [.define("_GNU_SOURCE")] + (usesLiburing ? [.define("CIO_LIBURING")] : []),
             linkerSettings: usesLiburing ? [.linkedLibrary(":liburing.a")] : []),
 
-        // Layer 0: what we use of OpenSSL, in C.
+        // What we use of OpenSSL, in C.
         .target(
             name: "PikoCTLS", path: "Sources/CTLS",
             cSettings: cSettings,
             linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
 
-        // Layer 0: the files of the admin port's page, which the compiler takes into the program.
+        // The files of the admin port's page, which the compiler takes into the program.
         .target(
             name: "PikoCAssets", path: "Sources/CAssets", exclude: ["page"],
             cSettings: cSettings),
 
-        // Layer 1: vocabulary.
+        // Vocabulary.
         library("Text", []),
         library("Base", ["Text"]),
         library("Memory", ["Base", "Text"]),
         library("JSON", ["Base", "Memory", "Text"]),
 
-        // Layer 2: pure. Bytes, events and the time go in, values come out.
+        // Pure. Bytes, events and the time go in, values come out.
         library("Wire", ["Base", "Memory", "Text"]),
         library("Fleet", ["JSON"]),
         library("Control", ["Base", "Fleet", "JSON", "Memory", "Text"]),
@@ -134,7 +134,7 @@ let package = Package(
         optimisedLibrary("Records", ["Base", "Crypto", "JSON", "Text"]),
         optimisedLibrary("Gossip", ["Base", "Crypto", "Text"]),
 
-        // Layer 3: the edge to the kernel, and the byte channels above it.
+        // The edge to the kernel, and the byte channels above it.
         library("Reactor", ["Base", "CIOCore", "Memory", "Text"]),
         library("Crypto", ["Base", "CTLS", "Text"]),
         library("Authentication", ["Base", "Crypto", "JSON", "Memory", "Text"]),
@@ -151,7 +151,7 @@ let package = Package(
                 "Text", "Transport", "Tunnels", "Wire",
             ]),
 
-        // Layer 4: the library for applications, and the programs.
+        // The library for applications, and the programs.
         library("Piko", ["Base", "Config", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Tunnels"]),
         program(
             "Supervisor",
@@ -185,7 +185,7 @@ let package = Package(
             ]),
         program("DemoService", ["Base", "Memory", "Reactor", "Wire"]),
 
-        // Layer 5: tests.
+        // Tests.
         optimisedLibrary("TestKit", ["Base", "Memory", "Reactor"]),
         tests("TextTests", ["Text"]),
         tests("BaseTests", ["Base"]),
