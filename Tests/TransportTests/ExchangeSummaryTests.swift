@@ -20,7 +20,7 @@ import Testing
         Row(outcome: .client, status: 0, expected: .clientLeft), Row(outcome: .client, status: 200, isCut: true, expected: .clientLeft),
         Row(outcome: .service, status: 200, isCut: true, expected: .serviceDisconnected),
         Row(outcome: .service, status: 502, isInvalid: true, expected: .invalidResponse),
-        Row(outcome: .gateway, status: 200, isCut: true, expected: .clientTimeout),
+        Row(outcome: .gateway, status: 200, isCut: true, cause: .draining, expected: .draining),
         Row(outcome: .gateway, status: 408, expected: .clientTimeout),
         Row(outcome: .gateway, status: 400, expected: .invalidRequest), Row(outcome: .gateway, status: 200),
         // A byte stream ends as either side likes.
