@@ -46,27 +46,19 @@ private final class TLSEchoServer: ListenerDelegate {
 
     /// Runs a program against the server: its output.
     func run(_ program: String, _ arguments: [String], input: String, _ later: String? = nil) throws -> String {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: program)
-        process.arguments = arguments
-        let output = Pipe()
-        let stdin = Pipe()
-        process.standardOutput = output
-        process.standardError = output
-        process.standardInput = stdin
-        try process.run()
-        try? stdin.fileHandleForWriting.write(contentsOf: Data(input.utf8))
+        let process = try ChildProgram(program, arguments)
+        try? process.input.write(contentsOf: Data(input.utf8))
         if let later {
             // openssl takes what it reads at once for one command.
             _ = loop.turn { engine.counters.handshakes > 0 }
             _ = loop.turn(within: .milliseconds(300)) { !process.isRunning }
-            try? stdin.fileHandleForWriting.write(contentsOf: Data(later.utf8))
+            try? process.input.write(contentsOf: Data(later.utf8))
         }
         // An end of its input would end openssl before the answer is there.
         #expect(loop.turn(within: .seconds(20)) { !process.isRunning }, "\(program) does not end")
-        if process.isRunning { process.terminate() }
-        try? stdin.fileHandleForWriting.close()
-        return String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+        process.stop()
+        try? process.input.close()
+        return process.allOutput()
     }
 }
 
@@ -224,16 +216,12 @@ private final class TLSEchoServer: ListenerDelegate {
 
     @Test(arguments: tlsBackends, ["TLSv1_2", "TLSv1_3"]) func pythonServes(_ backend: BackendChoice, version: String) throws {
         for way in ["end", "client", "cut"] {
-            let process = Process()
-            process.executableURL = URL(fileURLWithPath: try #require(Programs.python))
-            process.arguments = ["-c", Self.pythonServer, certificates.folder.path, version, way]
-            let output = Pipe()
-            process.standardOutput = output
-            try process.run()
-            defer { process.terminate() }
+            let arguments = ["-c", Self.pythonServer, certificates.folder.path, version, way]
+            let process = try ChildProgram(try #require(Programs.python), arguments)
+            defer { process.stop() }
             var line = ""
             while !line.hasSuffix("\n") {
-                let piece = output.fileHandleForReading.availableData
+                let piece = process.output.availableData
                 if piece.isEmpty { break }
                 line += String(decoding: piece, as: UTF8.self)
             }
@@ -253,8 +241,7 @@ private final class TLSEchoServer: ListenerDelegate {
             #expect(user.failure == (way == "cut" ? .truncated : nil) && user.hasEnded == (way != "cut"), "\(way): \(channel.failure)")
             channel.close()
             #expect(loop.turn { engine.counters.closing == 0 && !process.isRunning }, "\(way)")
-            process.waitUntilExit()
-            #expect(process.terminationStatus == 0)
+            #expect(process.succeeds())
         }
     }
 

@@ -33,17 +33,10 @@ enum Programs {
     /// Runs a program to its end; its output, or an error when it failed.
     @discardableResult
     static func run(_ program: String, _ arguments: [String], in folder: URL) throws -> String {
-        let process = Process()
-        process.executableURL = URL(fileURLWithPath: program)
-        process.arguments = arguments
-        process.currentDirectoryURL = folder
-        let output = Pipe()
-        process.standardOutput = output
-        process.standardError = output
-        try process.run()
-        let text = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
-        process.waitUntilExit()
-        guard process.terminationStatus == 0 else { throw ProgramFailure(text: "\(arguments.joined(separator: " ")): \(text)") }
+        let child = try ChildProgram("/usr/bin/env", ["-C", folder.path, program] + arguments)
+        try child.input.close()
+        let text = child.allOutput()
+        guard child.succeeds() else { throw ProgramFailure(text: "\(arguments.joined(separator: " ")): \(text)") }
         return text
     }
 }
