@@ -63,7 +63,8 @@ import Testing
     }
 
     @Test func aListSurvivesItsMessage() {
-        let list = ListenerList([first, second, ListenerSession(agent: .max, listener: .max, node: "y", departure: left)], isComplete: true)
+        let list = ListenerList(
+            [first, second, ListenerSession(agent: .max, listener: .max, node: "y", departure: left)], isComplete: true)
         var fields = ControlFields()
         #expect(ListenerList(fields) == nil)
         fields.set(.listeners, bytes: list.bytes + "\n1 2\nx 1 0 0".utf8)

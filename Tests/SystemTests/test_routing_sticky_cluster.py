@@ -249,6 +249,10 @@ def test_a_node_of_0_10_0_keeps_the_key_out(joined, program, replicas, monkeypat
         lambda: piko("tenants", "remove", "acme", *new.control),
     ]
 
+    # The older program may fail in its trial run, before it is asked for its capabilities.
+    reasons = ["the other version can't read", "is not a rule"]
+    new.server.expected_errors += reasons
+
     def switch(node, programs):
         return node.run("upgrade", "--binary", programs / "piko")
 
@@ -270,7 +274,7 @@ def test_a_node_of_0_10_0_keeps_the_key_out(joined, program, replicas, monkeypat
     for change, undo in zip(changes, undoings, strict=True):
         wait_until(lambda change=change: change().returncode == 0, DEADLINE, lambda change=change: change().stderr, 0.5)
         refused = switch(new, old)
-        assert refused.returncode == 1 and "the other version can't read" in refused.stderr, refused
+        assert refused.returncode == 1 and any(reason in refused.stderr for reason in reasons), refused
         done = undo()
         assert done.returncode == 0, done.stderr
 

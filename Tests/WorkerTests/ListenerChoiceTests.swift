@@ -87,11 +87,12 @@ private func session(_ number: UInt64, _ listener: UInt32, at node: String?, has
         #expect(found == [true, false, false, false])
     }
 
-    @Test(arguments: [
-        ("c=1f-2", Affinity.agent(session: 31, listener: 2)), ("a=1;  c=A;", .agent(session: 10, listener: 0)),
-        ("c=; c=x; c=3-x", .agent(session: 3, listener: 0)), ("c=3-", .agent(session: 3, listener: 0)),
-        ("", nil), (" ; ;", nil), ("c", nil), ("c=-1", nil), ("cc=1", nil), ("a=c=1", nil), ("c=123456789", nil),
-    ] as [(String, Affinity?)])
+    @Test(
+        arguments: [
+            ("c=1f-2", Affinity.agent(session: 31, listener: 2)), ("a=1;  c=A;", .agent(session: 10, listener: 0)),
+            ("c=; c=x; c=3-x", .agent(session: 3, listener: 0)), ("c=3-", .agent(session: 3, listener: 0)),
+            ("", nil), (" ; ;", nil), ("c", nil), ("c=-1", nil), ("cc=1", nil), ("a=c=1", nil), ("c=123456789", nil),
+        ] as [(String, Affinity?)])
     func readsCookies(_ text: String, _ wanted: Affinity?) {
         let bytes = Array(text.utf8)
         let found = AffinityCookie.read(Array("c".utf8), in: bytes.span)

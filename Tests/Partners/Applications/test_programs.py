@@ -83,8 +83,9 @@ def test_programs_pass_the_password_guard(new_node, program, laptop, model_serve
             return [chunk.choices[0].delta.content for chunk in chunks]
 
     assert complete(KEY) == ["one", "two", "three"]
-    with pytest.raises(openai.AuthenticationError, match="API key"):
+    with pytest.raises(openai.AuthenticationError) as refused:
         complete("guest:wrong")
+    assert "API key" in refused.value.response.text
 
     async def call(headers):
         async with session_at(node.proxy, route | headers) as session:

@@ -95,7 +95,7 @@ SERVER = {
 }
 SERVICE = {"[NAME]": "The endpoint (default: generated, and the same on the next run).", "ADDR": "A local port, or HOST:PORT."}
 HTTP = {
-    "--basic-auth USER:PASSWORD": "Ask for a password, or for it as an API key.",
+    "--basic-auth USER:PASSWORD": "Ask visitors for a password or an API key.",
     "--host-header rewrite|HOST": "Help a development server that refuses its public name.",
 }
 LOGIN = {
