@@ -93,8 +93,9 @@ class OwnersEndpoints(Budget):
     leaves_out = NO_OPERATOR
     concerns_whole_owner = True
 
-    def enforce(self, settings, listener):
-        self.owner.limit(settings, max_endpoints=LIMIT)
+    def set_up(self, settings, listener):
+        # Lifting only raises it, because a tunnel from before any limit does not count.
+        self.owner.limit(settings, max_endpoints=LIMIT if self.is_in_force else 100)
 
     def taker(self, number):
         return self.owner.tunnel(self.owner.endpoint(f"probe{number}"))
