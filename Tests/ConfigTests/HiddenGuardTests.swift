@@ -50,6 +50,11 @@ import Testing
         #expect(config.tolerated.count == 1 && !config.upstream.tenants[0].isSuspended)
     }
 
+    @Test(arguments: [("!* slow", true), ("* slow", false)])
+    func theAdviceToMoveARuleKeepsItsGuard(_ patterns: String, repeatsGuard: Bool) throws {
+        #expect(try started(list(patterns)).warnings.map { $0.message.contains("repeat its guard") } == [repeatsGuard])
+    }
+
     @Test func anotherHiddenRuleIsAWarning() throws {
         let config = try started(list("!* slow"))
         #expect(config.tolerated.isEmpty && config.warnings.map(\.key) == ["endpoints.1"])

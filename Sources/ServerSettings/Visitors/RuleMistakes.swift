@@ -34,7 +34,8 @@ public struct RuleMistakes {
         return rules.indices.compactMap { index in
             guard rules[index].isGuard == areGuards, let earlier = hider(of: index, patterns) else { return nil }
             let (own, other) = (rules[index].match, rules[earlier].match)
-            let advice = patterns[index].covers(patterns[earlier]) ? "merge the two entries" : "move \"\(own)\" above it"
+            let move = "move \"\(own)\" above it" + (rules[earlier].isGuard && !areGuards ? ", and repeat its guard there" : "")
+            let advice = patterns[index].covers(patterns[earlier]) ? "merge the two entries" : move
             let subject = areGuards ? "the guard" : "the rule"
             return (index, "the earlier entry \"\(other)\" hides \(subject) of \"\(own)\", because only the first match applies; \(advice)")
         }
