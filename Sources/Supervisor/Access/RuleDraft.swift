@@ -25,6 +25,10 @@ struct RuleDraft {
 
     func rule() throws(Refusal) -> AddedRule {
         var added = AddedRule(try guards())
+        if !added.rule.isGuard, former.contains(where: \.rule.isGuard) {
+            let advice = "to change only the affinity, use piko rules add; to drop the guards, use piko rules remove"
+            throw Refusal(.conflict, field: "match", "the rule would lose all its guards; \(advice)")
+        }
         try chooseProvider(of: &added)
         // Forgetting the flag must not close the tenants' endpoints.
         let wasWithoutTenant = !former.isEmpty && former.allSatisfy { $0.options.contains(.withoutTenant) }
@@ -50,6 +54,9 @@ struct RuleDraft {
         let named = former.first { $0.options.contains(.namesProvider) }?.rule.login.provider
         if let named, added.rule.hasLogin, !added.options.contains(.namesProvider) {
             found.append("the rule now follows each endpoint's login provider; to keep its own, give --provider \(named)")
+        }
+        if let affinity = former.compactMap(\.rule.affinity).first, added.rule.affinity == nil {
+            found.append("the rule loses its affinity; to keep it, give --affinity \(affinity.rawValue)")
         }
         return found
     }
