@@ -15,6 +15,7 @@ from programs import BIN, SLOW
 from support import releases
 from support.domain import piko, succeeds
 from support.joined import joined  # noqa: F401
+from support.own_faults import frozen
 from support.reload import command, configure
 from support.sticky import DEADLINE, ENDPOINT, BalancedCluster, listener_notes
 
@@ -154,6 +155,23 @@ def test_the_clients_of_a_killed_node_fail_over(site, replicas, affinity):
     assert {answer for client in clients for answer in answers(client, site.nodes[1:])} == {"b"}
 
 
+@pytest.mark.soak
+@pytest.mark.parametrize("affinity", MODES)
+def test_a_node_passes_no_request_to_a_replica_that_it_knows_to_be_silent(site, replicas, affinity):
+    site = site(affinity, reconnect_wait="1s")
+    running = {name: site.agent(replicas.port(name), at=node) for name, node in zip("ab", site.nodes, strict=False)}
+    site.wait_listeners(2)
+    client = next(client for client, name in clients_of("ab", site).items() if name == "a")
+
+    def ask(node, timeout):
+        with contextlib.suppress(TimeoutError):
+            return request(node.proxy, headers=list(client.headers.items()), timeout=timeout).body
+
+    with frozen([running["a"].pid]):
+        wait_until(lambda: ask(site.nodes[0], 1) == b"b", DEADLINE, "the replica's own node to fail over")
+        assert [ask(node, 3) for node in site.nodes[1:]] == [b"b", b"b"]
+
+
 def test_a_new_listener_ends_the_wait(site, replicas):
     site = site("cookie", reconnect_wait=f"{2 * DEADLINE}s")
     running = {name: site.agent(replicas.port(name), at=node) for name, node in zip("ab", site.nodes, strict=False)}
@@ -225,6 +243,10 @@ def test_piko_rules_sets_affinity_beside_the_guards(joined, program, replicas): 
     assert "an address in 127.0.0.0/8 (affinity: cookie)" in succeeds("rules", "list", *control)
     wait_until(is_sticky, DEADLINE, "the longer pattern to win")
     assert "must be off, address or cookie" in piko("rules", "add", "ada-web", "--affinity", "sticky", *control).stderr
+    assert "would lose all its guards" in piko("rules", "set", "ada-web", "--affinity", "address", *control).stderr
+    assert "an address in 127.0.0.0/8 (affinity: cookie)" in succeeds("rules", "list", *control)
+    replaced = piko("rules", "set", "ada-web", "--allow-ip", "127.0.0.0/9", "-o", "table", *control)
+    assert replaced.returncode == 0 and "to keep it, give --affinity cookie" in replaced.stderr
     succeeds("rules", "remove", "ada-web", *control)
     wait_until(lambda: roam(Client(1, {}), nodes) == {"a", "b"}, DEADLINE, "no affinity")
 

@@ -87,6 +87,7 @@ struct StickyRouting {
         switch outcome {
         case .none: return .nowhere
         case .use(let session):
+            if origin.hop != .none, sendsBack(session) { return .decline }
             route.sticky.session = session
             return session.node == nil ? .here : .node
         case .wait(let session):
@@ -108,6 +109,12 @@ struct StickyRouting {
         if affinity.weight(of: session.agent, listener: session.listener) > 0 { return session.node.flatMap(nodes.node) }
         let open = (endpoint.listeners.list?.sessions ?? []).filter { $0.departure == nil }
         return nodes.choose(open.compactMap(\.node).map { RemoteEntry(node: $0, listeners: 1) }, avoiding: tried)
+    }
+
+    /// Silence is not gossiped, so the node that sent the request must be told to try another replica.
+    private func sendsBack(_ session: ListenerSession) -> Bool {
+        guard session.node == nil, state(ofLocal: session) == .silent else { return false }
+        return list.sessions.contains { $0.node != nil && $0.departure == nil }
     }
 
     private func state(ofLocal session: ListenerSession) -> SessionState {
