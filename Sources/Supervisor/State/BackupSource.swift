@@ -60,7 +60,7 @@ final class BackupSource: NodeFeature, OperationSource {
         if parts.records.log.areRulesLost {
             throw ConfigError("this node has lost its access rules; keep your last backup, and see piko server status problems")
         }
-        if parts.records.progress == .isolated, !parts.records.isInUse {
+        if parts.records.progress == .isolated, !parts.records.isInUse, !parts.records.hasTwoMembers {
             throw ConfigError(
                 "this node has no records, and got none from its cluster; back up another node, or see piko server status problems")
         }
