@@ -77,7 +77,7 @@ def test_an_empty_node_serves_only_with_its_clusters_records(machines, queue, pe
     if visitor:
         assert visitor.result() == DENIED
     else:
-        needs_key(node)
+        assert ("copy it to that node instead" in needs_key(node)) == (key == "wrong")
         assert not node.is_listening
         node.give_key(RIGHT)
     node.wait_guarded()
@@ -316,6 +316,7 @@ def test_the_only_survivor_of_a_cluster_without_records_is_ready(machines):
     first.server.kill()
     survivor.server.kill()
     keeps_serving(survivor.start(RIGHT, join="ab"))
+    survivor.succeeds("server", "backup", survivor.state.parent / "piko.backup")
 
 
 def test_an_empty_node_without_a_domain_serves_alone(machines):

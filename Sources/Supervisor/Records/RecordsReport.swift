@@ -61,9 +61,12 @@ final class RecordsReport {
         case .waiting(.promisedCopy(let obstacle)):
             return "\(neverHad); \(remedy(for: obstacle))"
         case .closed(let closure):
+            let mayHaveRightKey = closure.obstacle == .otherKeys && store.key != nil
+            let otherWay = mayHaveRightKey ? "; if this node's key is the right one, copy it to that node instead" : ""
             return """
                 this node lacks the records of node \(standing.roster.label(closure.peer)), so it serves nobody; \
-                \(remedy(for: closure.obstacle)); if that node does not belong here, stop it and restart this node
+                \(remedy(for: closure.obstacle))\(otherWay); if that node does not belong here, stop it; \
+                if this node then stays closed, restart it
                 """
         }
     }
