@@ -23,10 +23,11 @@ private struct Change<Root: Configuration> {
         ]
     }
 
-    /// One for each key, also for those of a list's last element.
+    /// One for each key, also for those of a list's last element. Keys that are only accepted have no value.
     static func all(of base: Root) -> [Change] {
         let elementKeys = Root.schema.lists.flatMap { $0.settings($0.count(base) - 1) }
-        return (Root.schema.settings + elementKeys).compactMap { setting in
+        let ownKeys = Root.schema.settings.filter { setting in !Root.schema.ignored.contains { setting.path.hasPrefix($0) } }
+        return (ownKeys + elementKeys).compactMap { setting in
             let words = setting.placeholder.split(separator: "|").map(String.init)
             for value in values + words {
                 var config = base
@@ -94,8 +95,8 @@ private struct Change<Root: Configuration> {
     /// A process gets these when it starts.
     private static let keysOfNewWorkers = ["server.workers", "server.io_backend", "server.user", "server.seccomp"]
     private static let keysOfThePolicy = ["grace_period", "shutdown_delay", "reload."]
-    /// Workers don't get these. The supervisor's parts read them from the configuration in force, or they have no effect.
-    private static let keysOfTheSupervisor = ["events.", "acme.eab.", "admin.tls.client.", "upstream.tls.client."]
+    /// Workers don't get these. The supervisor's parts read them from the configuration in force.
+    private static let keysOfTheSupervisor = ["events.", "acme.eab."]
 
     @Test func serverActsOnEveryKey() {
         var base = Change<ServerConfig>.base
