@@ -126,9 +126,9 @@ failing_backups() {
     install /dev/stdin "${disk[$1]}/usr/local/bin/store" <<<$'#!/bin/sh\necho upload refused >&2; exit 1'
     refused 'the bucket refuses a backup' '' on "$1" env PATH=/usr/local/bin:/usr/bin sh -c "$job"
     eventually 'the journal says so' logged "$1" 'upload refused'
-    on "$1" sh -c 'rm /root/piko.backup; mkdir /root/piko.backup'
+    on "$1" sh -c 'echo text >/root/piko.backup'
     refused 'the backup itself fails' '' on "$1" env PATH=/usr/local/bin:/usr/bin sh -c "$job"
-    eventually 'the journal says so too' logged "$1" 'Is a directory'
+    eventually 'the journal says so too' logged "$1" 'is not a backup'
 }
 
 has_three_active() { [ "$(on "$1" piko nodes list --state active --output csv | grep -c ,active,)" = 3 ]; }
