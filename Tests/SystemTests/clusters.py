@@ -74,7 +74,10 @@ REASONS = ("envelope", "cluster", "signature", "replay", "recipient", "malformed
 
 def knowledge(node):
     """What a node knows of others by gossip, without what time alone changes."""
-    return {one["id"]: [entry for entry in status(node, f"gossip/nodes/{one['id']}")["Entries"]] for one in status(node, "gossip/nodes")}
+    def entries(other):
+        # A node announces its records a moment after it has met a peer.
+        return [entry for entry in status(node, f"gossip/nodes/{other}")["Entries"] if "//holds" not in entry["key"]]
+    return {one["id"]: entries(one["id"]) for one in status(node, "gossip/nodes")}
 
 
 class Clusters:
