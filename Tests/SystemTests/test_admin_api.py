@@ -8,7 +8,6 @@ import io
 import json
 import os
 import re
-import select
 import signal
 import socket
 import time
@@ -16,7 +15,7 @@ from urllib.parse import quote
 
 import pytest
 
-from peer.http1 import Connection, request, wait_until
+from peer.http1 import Connection, readable, request, wait_until
 from programs import SLOW, secure
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
@@ -409,7 +408,7 @@ def test_calls_that_wait_for_the_supervisor_are_limited(new_node):
         node.send_signal(signal.SIGSTOP)
         for client in clients:
             client.send(b"GET /api/v1/access HTTP/1.1\r\nHost: a\r\n\r\n")
-        select.select([client.socket for client in clients], [], [], DEADLINE)
+        readable([client.socket for client in clients], DEADLINE)
         node.send_signal(signal.SIGCONT)
         assert sorted(client.read_response().status for client in clients) == [200] * 64 + [429]
 
@@ -423,7 +422,7 @@ def test_unfinished_bodies_count_and_give_way(new_node):
             client.send(head + b"{")
 
         def answered():
-            return [client for client in clients if select.select([client.socket], [], [], 0)[0]]
+            return [client for client in clients if readable([client.socket], 0)]
 
         wait_until(lambda: len(answered()) == 100 - 64, DEADLINE)
         assert {client.read_response().status for client in answered()} == {429}

@@ -6,7 +6,6 @@ import json
 import os
 import pty
 import re
-import select
 import subprocess
 
 import pytest
@@ -14,7 +13,7 @@ import yaml
 
 from peer import agent as agents
 from peer import http1
-from peer.http1 import Connection, wait_until
+from peer.http1 import Connection, readable, wait_until
 from programs import BIN, DIES_WITH_US, SLOW
 from support.commands import run
 from support.tokens import SECRET, token
@@ -76,7 +75,7 @@ def test_watch_clears_the_terminal_and_does_nothing_else(stranger):
     seen = bytearray()
 
     def has_frame():
-        seen.extend(os.read(ours, 65536) if select.select([ours], [], [], 0)[0] else b"")
+        seen.extend(os.read(ours, 65536) if readable([ours], 0) else b"")
         return b"end" in seen
     try:
         wait_until(has_frame, 20 * SLOW)

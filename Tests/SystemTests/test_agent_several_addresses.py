@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import select
 import socket
 import socketserver
 import ssl
@@ -10,7 +9,7 @@ import ssl
 import pytest
 
 import abilities
-from peer.http1 import request, wait_until
+from peer.http1 import readable, request, wait_until
 from programs import SLOW, certificate_folder, metric
 from support.confinement import with_hosts
 from support.own_faults import frozen
@@ -50,7 +49,7 @@ class Terminator(socketserver.BaseRequestHandler):
         context.load_cert_chain(f"{certificate_folder().name}/cert", f"{certificate_folder().name}/key")
         node = (self.request.getsockname()[0], 8001)
         with contextlib.suppress(OSError), context.wrap_socket(self.request, server_side=True) as front, socket.create_connection(node) as back:
-            while data := (source := select.select([front, back], [], [])[0][0]).recv(65_536):
+            while data := (source := readable([front, back])[0]).recv(65_536):
                 (back if source is front else front).sendall(data)
 
 

@@ -3,12 +3,11 @@
 
 import contextlib
 import json
-import select
 import socket
 
 import pytest
 
-from peer.http1 import wait_until
+from peer.http1 import readable, wait_until
 from programs import SLOW
 from support.domain import DEADLINE, succeeds
 from support.events import call, events, gateway  # noqa: F401
@@ -64,7 +63,7 @@ def test_only_a_later_failure_raises_an_alarm(gateway):
         assert severities() == {one.name: "critical" for one in dead}
         for one in restarted:
             assert [event["event"] for event in events(node, one.name)] == ["online"]
-        assert not select.select([listener], [], [], 0)[0], "the agent has probed the service"
+        assert not readable([listener], 0), "the agent has probed the service"
 
     with socket.create_server(("127.0.0.1", dead[0].service_port)):
         dead[0].visit()

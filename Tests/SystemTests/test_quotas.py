@@ -4,7 +4,6 @@ workers, moves, reloads, upgrades and crashes (docs/tokens.md, docs/limits.md)."
 import asyncio
 import json
 import os
-import select
 import signal
 import subprocess
 import time
@@ -14,7 +13,7 @@ import pytest
 from clusters import counter
 from peer import agent as agents
 from peer import http1, websocket
-from peer.http1 import request, response, wait_until
+from peer.http1 import readable, request, response, wait_until
 from programs import BIN, SLOW, Program, metric
 from support.quotas import PROXY, UPSTREAM, Holding, agent_refused, begin, check_refusal, limited
 from support.raw_tcp import switch_and_echo, upgrade_request
@@ -254,7 +253,7 @@ def test_quota_streams_of_clients_that_leave(new_node, tunnel, host):
             before = held
             client = begin(node, host, [*one, ("Content-Length", "10")])
             # The service holds it, or there is an answer.
-            wait_until(lambda: held > before or select.select([client.socket], [], [], 0)[0], 10 * SLOW, "request or refusal")
+            wait_until(lambda: held > before or readable([client.socket], 0), 10 * SLOW, "request or refusal")
             if held > before:
                 found.append(client)
                 return True

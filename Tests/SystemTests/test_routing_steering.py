@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import select
 import signal
 import ssl
 import time
@@ -11,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from clusters import status
 from peer import http1, http2
-from peer.http1 import wait_until
+from peer.http1 import readable, wait_until
 from programs import BIN, SLOW, metric
 from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
 from support.own_faults import frozen
@@ -196,7 +195,7 @@ def test_a_shutdown_waits_for_a_hello_on_its_way(new_node, certificates, transpo
         # Connections are accepted in order.
         SecureConnection(node.proxy, context, HOST).close()
         node.send_signal(signal.SIGTERM)
-        assert not select.select([client.socket], [], [], 0.15)[0], "the connection was closed"
+        assert not readable([client.socket], 0.15), "the connection was closed"
         client.socket = context.wrap_socket(client.socket, server_hostname=HOST)
         assert client.request(host=HOST).all("connection") == ["close"]
     assert node.wait() == 0

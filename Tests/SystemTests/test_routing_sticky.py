@@ -2,12 +2,11 @@
 
 import contextlib
 import os
-import select
 import signal
 
 import pytest
 from peer import http1
-from peer.http1 import Connection, request, response, wait_until
+from peer.http1 import Connection, readable, request, response, wait_until
 from programs import SLOW
 from support.reload import changed, command, wait_for_generations
 
@@ -142,6 +141,6 @@ def test_relayed_requests_that_queue_up_keep_their_agents(new_node, shop):
             os.kill(worker, signal.SIGSTOP)
             for client, one in zip(clients, first):
                 client.send(f"GET / HTTP/1.1\r\nHost: {shop.endpoint}.example.com\r\nCookie: {cookie_of(one)}\r\n\r\n")
-            select.select([client.socket for client in clients], [], [], 0.1)
+            readable([client.socket for client in clients], 0.1)
             os.kill(worker, signal.SIGCONT)
             assert [client.read_response().body for client in clients] == [one.body for one in first]

@@ -6,14 +6,13 @@ import json
 import os
 import pty
 import re
-import select
 import signal
 import socket
 import time
 
 import pytest
 
-from peer.http1 import Connection, request, wait_until
+from peer.http1 import Connection, readable, request, wait_until
 from programs import LIBC, SLOW, metric
 from support.ports import free_port
 
@@ -58,7 +57,7 @@ class Log:
         deadline = time.monotonic() + DEADLINE
         while not condition():
             assert time.monotonic() < deadline, self.text[-2_000:]
-            while select.select([self.reader], [], [], 0.05)[0] and (more := os.read(self.reader, 65_536)):
+            while readable([self.reader], 0.05) and (more := os.read(self.reader, 65_536)):
                 self.text += more
 
     def visits(self):

@@ -6,6 +6,7 @@ proxy that lets such a thing through fails the test that sees it.
 """
 
 import re
+import select
 import socket
 import time
 from dataclasses import dataclass, field
@@ -163,6 +164,15 @@ async def read_message(source, is_response=False, **options):
             wish = machine.send(data)
     except StopIteration as stop:
         return stop.value
+
+
+def readable(files, timeout=None):
+    """Those of the sockets or descriptors that can be read. select(2) takes no number above 1,023."""
+    poll = select.poll()
+    for file in files:
+        poll.register(file, select.POLLIN)
+    ready = {number for number, _ in poll.poll(None if timeout is None else timeout * 1_000)}
+    return [file for file in files if (file if isinstance(file, int) else file.fileno()) in ready]
 
 
 def connection_ends(address, timeout):

@@ -16,7 +16,7 @@ import pytest
 
 import abilities
 from namespaces import CLONE_NEWNET, LIBC
-from peer.http1 import wait_until
+from peer.http1 import readable, wait_until
 from programs import SLOW, metric
 
 BYTES_MAX = 65_507
@@ -114,7 +114,7 @@ class Client:
 
     def receive(self, timeout):
         with contextlib.suppress(ConnectionRefusedError):
-            return self.socket.recv(65_536) if select.select([self.socket], [], [], timeout)[0] else None
+            return self.socket.recv(65_536) if readable([self.socket], timeout) else None
 
     def ask(self, timeout=0.2):
         """The service's prefix, or None without an answer."""
