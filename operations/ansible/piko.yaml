@@ -10,6 +10,10 @@
   vars:
     cluster_maps: [piko_server_rules, piko_server_settings, piko_server_tenants, piko_server_users]
     known_maps: "{{ cluster_maps + ['piko_agent_settings'] }}"
+    # Reading one of these may run a lookup, which works only for its own host.
+    other_known: [piko_agent_token, piko_agent_enrolment_token, piko_agent_fleet, piko_agent_listeners,
+                  piko_server_address, piko_server_flags, piko_server_invites]
+    servers: "{{ groups.piko_servers | default([]) }}"
   tasks:
     # Only a task's result has the key "changed". An earlier play may have registered one.
     - name: Refuse unknown variables
@@ -17,28 +21,41 @@
         that: unknown | trim == ''
         fail_msg: >-
           The roles don't read these variables: {{ unknown.split() | unique | join(', ') }}.
-          Rename each to one of {{ known_maps | join(', ') }}, or give it another prefix.
+          If one is mistyped, rename it to one of {{ known_maps | join(', ') }}. If it is your own, give it another prefix.
         quiet: true
       vars:
         unknown: >-
           {% for variables in groups.all | map('extract', hostvars) %}
-          {% for name in variables | select('match', 'piko_(server|agent)_') | reject('in', known_maps) %}
+          {% for name in variables | select('match', 'piko_(server|agent)_') | reject('in', known_maps + other_known) %}
           {{ name if variables[name] is mapping and 'changed' not in variables[name] else '' }}
           {% endfor %}
           {% endfor %}
       run_once: true  # noqa: run-once[task]
 
-    - name: Refuse variables that no server has
+    # One server applies these for the whole cluster.
+    - name: Refuse rules and settings that would have no effect
       ansible.builtin.assert:
-        that: holders | length == 0 or holders | intersect(groups.piko_servers | default([])) | length > 0
+        that: ignored | length == 0
         fail_msg: >-
-          {{ holders | first | default('') }} has {{ item }}, but no host in the group piko_servers does, so it would have no effect.
-          Check the group's name, and set the variable there.
+          {{ ignored | first | default('') }} has a value of {{ item }} that would have no effect, because
+          {{ 'it differs from that of ' ~ servers[0] if servers else 'there is no host in the group piko_servers' }}.
+          Check the group's name, and set the variable once, for that group.
         quiet: true
       vars:
-        holders: >-
-          {{ groups.all | map('extract', hostvars) | selectattr(item, 'defined') | selectattr(item) | map(attribute='inventory_hostname') | list }}
+        applied: "{{ hostvars[servers[0]][item] | default({}) if servers else {} }}"
+        ignored: >-
+          {{ groups.all | map('extract', hostvars) | selectattr(item, 'defined') | selectattr(item) | rejectattr(item, 'eq', applied)
+             | map(attribute='inventory_hostname') | list }}
       loop: "{{ cluster_maps }}"
+      run_once: true  # noqa: run-once[task]
+
+    - name: Refuse listeners without agents
+      ansible.builtin.assert:
+        that: groups.piko_agents | default([]) | length > 0 or 'piko_agent_listeners' not in names
+        fail_msg: The inventory has piko_agent_listeners, but no host in the group piko_agents. Check the group's name.
+        quiet: true
+      vars:
+        names: "{{ groups.all | map('extract', hostvars) | map('list') | flatten }}"
       run_once: true  # noqa: run-once[task]
 
 # The servers come first, so that a rule is in force before the device that it protects connects.

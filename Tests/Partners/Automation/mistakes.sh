@@ -59,6 +59,16 @@ inventory_mistakes() {
     edit 's/^piko_servers:/piko_server:/'
     mistake 'a mistyped group' 'no host in the group piko_servers'
 
+    edit 's/^piko_agents:/piko_agent:/'
+    mistake 'a mistyped group of agents' 'no host in the group piko_agents'
+
+    edit 's/^    piko_agent_fleet:.*/&\n    piko_server_rules: {valve-*: {require_token: true}}/'
+    mistake 'a rule beside the devices' 'piko_server_rules that would have no effect'
+
+    edit "s|^all:|&\\n  hosts: {db: {piko_agent_token: \"{{ lookup('file', 'missing') }}\"}}|"
+    check "another host's token is not read" play "${first_server[@]}"
+    correct
+
     edit 's/^      pump-\*: /      - pump-*: /'
     mistake 'a list in place of a map' "argument 'piko_server_rules'" "${first_server[@]}"
 
