@@ -32,7 +32,7 @@
           {% endfor %}
       run_once: true  # noqa: run-once[task]
 
-    # One server applies these for the whole cluster.
+    # One server applies these for the whole cluster. The servers' role refuses several clusters, and says so.
     - name: Refuse rules and settings that would have no effect
       ansible.builtin.assert:
         that: ignored | length == 0
@@ -47,6 +47,7 @@
           {{ groups.all | map('extract', hostvars) | selectattr(item, 'defined') | selectattr(item) | rejectattr(item, 'eq', applied)
              | map(attribute='inventory_hostname') | list }}
       loop: "{{ cluster_maps }}"
+      when: servers | map('extract', hostvars) | map(attribute='piko_domain', default='') | map('lower') | unique | length <= 1
       run_once: true  # noqa: run-once[task]
 
     - name: Refuse listeners without agents
