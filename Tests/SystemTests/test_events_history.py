@@ -250,13 +250,13 @@ def test_beside_version_0_5_0(gateway, monkeypatch):
     assert done.returncode == 1 and "events" in done.stderr, done
     assert gateway.apply().returncode == 0
     done = piko(*rollback)
-    assert done.returncode == 1 and "can go back only to 0.9.0" in done.stderr, done
+    assert done.returncode == 1 and "can go back only to 0.10.0" in done.stderr, done
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_800)
-def test_the_events_of_0_9_0_outlast_an_upgrade_and_a_rollback(gateway, monkeypatch):
-    released = releases.built(releases.VERSION_0_9_0)
+def test_the_events_of_0_10_0_outlast_an_upgrade_and_a_rollback(gateway, monkeypatch):
+    released = releases.built(releases.VERSION_0_10_0)
     monkeypatch.setattr("support.domain.BIN", released)
     nodes = gateway.grow(3)
     agent = gateway.connect(nodes[0])

@@ -160,8 +160,8 @@ def test_an_unreadable_file_is_written_again_before_the_program_ends(site, way):
 
 
 @pytest.mark.soak
-def test_version_0_9_0_reads_the_mark_of_a_suspension(site):
-    first, _, old = site.node, site.cluster.join(), releases.built(releases.VERSION_0_9_0)
+def test_version_0_10_0_reads_the_mark_of_a_suspension(site):
+    first, _, old = site.node, site.cluster.join(), releases.built(releases.VERSION_0_10_0)
     first.invite("sam")
 
     def suspend_and_roll_back():
@@ -171,9 +171,6 @@ def test_version_0_9_0_reads_the_mark_of_a_suspension(site):
     spoil(first, suspend_and_roll_back)
     assert site.launch(programs=old)
     wait_until(lambda: "suspended" in site.succeeds("users", "show", "sam"), DEADLINE, every=0.2)
-    # It takes only a rule for a proof.
-    assert first.get("other").status == CLOSED
-    (first.state / MARK).unlink()
     first.wait_status("other", NO_AGENT)
     assert first.run("upgrade", "--binary", BIN / "piko").returncode == 0
     wait_until((first.state / MARK).exists, DEADLINE, "the mark")

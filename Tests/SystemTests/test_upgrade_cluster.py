@@ -20,7 +20,7 @@ from programs import BIN, SLOW, metric
 from support.admin import Health, usage
 from support.fleets import CLUSTER_KEY
 from support.ports import free_port
-from support.releases import EARLIER, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0, build_of, built
+from support.releases import EARLIER, SINCE_0_5_0, VERSION_0_3_0, VERSION_0_4_0, build_of, built
 from support.reload import command
 from support.tenants import KEYS, Folder, of
 from support.tokens import token
@@ -181,7 +181,7 @@ def drain_and_replace(site, node):
 @pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("security", ["tls"])
 @pytest.mark.parametrize("upgrade", [upgrade_in_place, drain_and_replace])
-@pytest.mark.parametrize("commit", [EARLIER[1], VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0])
+@pytest.mark.parametrize("commit", [EARLIER[1], VERSION_0_3_0, VERSION_0_4_0, *SINCE_0_5_0])
 def test_a_cluster_upgrades_without_losing_requests_or_usage(tmp_path, clusters, peers, real_agent, service, monkeypatch, upgrade, commit):
     """With `direct`, a retiring worker of 0.1.0 can strand a request, which gets 504 after 30 s (docs/upgrading-older.md)."""
     earlier = built(commit)

@@ -7,12 +7,12 @@ from peer.http1 import wait_until
 from programs import BIN, SLOW
 from support.domain import Laptop, Site, succeeds
 from support.load import Load
-from support.releases import VERSION_0_3_0, VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0, build_of, built, upgrade_path
+from support.releases import SINCE_0_5_0, VERSION_0_3_0, build_of, built, upgrade_path
 
 pytestmark = [
     pytest.mark.soak,
     pytest.mark.timeout(1_800 * SLOW),
-    pytest.mark.parametrize("release", [VERSION_0_3_0, VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0]),
+    pytest.mark.parametrize("release", [VERSION_0_3_0, *SINCE_0_5_0]),
 ]
 
 

@@ -18,7 +18,7 @@ from support.certificates import SecureConnection, certificates, client_context,
 from support.failure_causes import assert_named, row
 from support.load import LoadProcess
 from support.ports import free_port
-from support.releases import EARLIER, RELEASES, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0, built, earlier  # noqa: F401
+from support.releases import EARLIER, RELEASES, SINCE_0_5_0, VERSION_0_3_0, VERSION_0_4_0, built, earlier  # noqa: F401
 from support.releases import build_of, upgrade_path
 from support.reload import broken_programs, changed, command, configure, wait_for_generations
 from support.services import demo  # noqa: F401
@@ -203,7 +203,7 @@ def test_failures_are_counted_in_the_earlier_memory(new_node, real_agent, endpoi
 @pytest.mark.parametrize("security", ["tls"])
 def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
     """Each node has an agent of another build, and gets requests for all of them. Then each earlier node upgrades."""
-    builds = [*map(built, [*EARLIER, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0]), BIN]
+    builds = [*map(built, [*EARLIER, VERSION_0_3_0, VERSION_0_4_0, *SINCE_0_5_0]), BIN]
     cluster, nodes = clusters.Clusters(new_node), []
     for folder in builds:
         monkeypatch.setattr(programs, "BIN", folder)

@@ -146,5 +146,5 @@ struct TrialReport {
     func supports(_ capability: Capability) -> Bool { json[capability.release.flag] == .bool(true) }
 
     /// Whether the program is older than the previous release.
-    var isTooOld: Bool { !supports(.ruleMark) }
+    var isTooOld: Bool { !supports(.lostSettings) }
 }

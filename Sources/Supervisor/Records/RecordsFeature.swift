@@ -239,9 +239,6 @@ final class RecordsFeature: NodeFeature, OperationSource {
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
         if let advice = self.report.advice(for: store.standing) { return advice }
-        if store.log.areRulesLost, !TrialReport(json: report).supports(.lostSettings) {
-            return "the other version would overwrite the shared settings while records are lost; see piko server status problems"
-        }
         // Nodes write their own records again.
         guard store.log.isBehind, store.isInUse, let failure = store.log.failure else { return nil }
         return "some records are only in memory, and an upgrade would lose them: \(failure)"

@@ -197,9 +197,8 @@ build_earlier_packages() {
     add_runtime "$programs"
     mkdir "$work/earlier"
     git archive "$commit" | tar -x -C "$work/earlier"
-    # This version sorts before a snapshot that still has the number 0.10.0.
     check 'the packages of 0.10.0 are built' \
-        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version 0.10.0~0-1
+        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version 0.10.0-1
 }
 
 # As the guides for a cluster and a fleet did it.
@@ -246,7 +245,7 @@ check_load() {
 
 # is_upgraded N: whether the node runs the program of this build's package.
 is_upgraded() {
-    on "$1" dpkg-query --show piko-server | grep -qvF 0.10.0~0-1 &&
+    on "$1" dpkg-query --show piko-server | grep -qvF 0.10.0-1 &&
         on "$1" sh -c '[ "/proc/$(systemctl show --property MainPID --value piko-server)/exe" -ef /usr/lib/piko/piko-supervisor ]'
 }
 
@@ -281,7 +280,7 @@ upgrade() {
     refused 'the run stops at a node that refuses the upgrade, and says why' mistyped play
     eventually 'only the first node has the new version' has_versions "$version" 0.10.0 0.10.0
     check 'it runs the new program' is_upgraded 1
-    check 'the later machines are untouched' test "$(for n in 3 9; do on "$n" dpkg-query --show piko-agent; done | grep -cF 0.10.0~0-1)" = 2
+    check 'the later machines are untouched' test "$(for n in 3 9; do on "$n" dpkg-query --show piko-agent; done | grep -cF 0.10.0-1)" = 2
 
     cp -p "$work/server.yaml" "${disk[2]}/etc/piko/server.yaml"
     add_setting 'proxy: {timeout: 77s}'
