@@ -1,6 +1,6 @@
 // The load of `perf/run production` and `deployed`: TLS connections and a browser's headers.
 //
-//     browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
+//     browsers [ADDRESS:]PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
 //
 // KIND is http1 or http2, with kept connections, one request at a time on each, and responses of 4 KiB. These are variants:
 //   pages     runs 8 streams on each HTTP/2 connection, all to the endpoint of its SNI
@@ -17,6 +17,7 @@
 // No request is under way at either word. Another line starts the next round on the same connections.
 #include "pattern.h"
 
+#include <arpa/inet.h>
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -69,7 +70,8 @@ struct client {
 static bool is_http2, reconnects, is_large, is_mixed, keeps_endpoint;
 static SSL_CTX *context;
 static const char *prefix = "e", *domain = "example", *http2_path = "/bytes/4096";
-static int port, poller, endpoints, connections, streams, rate, under_way;
+static struct sockaddr_in server;
+static int poller, endpoints, connections, streams, rate, under_way;
 static struct client *clients;
 static char header_lines[1024];
 static float latencies[LATENCIES_MAX];
@@ -236,9 +238,8 @@ static void shake_hands(struct client *client) {
 
 static void open_client(struct client *client) {
     int descriptor = socket(AF_INET, SOCK_STREAM, 0), on = 1;
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
     setsockopt(descriptor, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    require(connect(descriptor, (struct sockaddr *)&address, sizeof address) == 0, "cannot connect");
+    require(connect(descriptor, (struct sockaddr *)&server, sizeof server) == 0, "cannot connect");
     client->tls = SSL_new(context);
     SSL_set_fd(client->tls, descriptor);
     snprintf(client->host, sizeof client->host, "%s%ld.%s", prefix, (client - clients) % endpoints, domain);
@@ -366,9 +367,21 @@ static const char *long_cookie(const char *last) {
     return cookie;
 }
 
+static struct sockaddr_in read_address(char *text) {
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    char *colon = strchr(text, ':');
+    if (colon != NULL) {
+        *colon = 0;
+        require(inet_pton(AF_INET, text, &address.sin_addr) == 1, "ADDRESS is not an IPv4 address");
+    }
+    address.sin_port = htons((uint16_t)atoi(colon != NULL ? colon + 1 : text));
+    return address;
+}
+
 int main(int count, char **words) {
     bool has_domain = count == 9 || count == 10;
-    require(count == 7 || has_domain, "usage: browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN [COOKIE]]");
+    require(count == 7 || has_domain,
+            "usage: browsers [ADDRESS:]PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN [COOKIE]]");
     if (has_domain) {
         prefix = words[7];
         domain = words[8];
@@ -382,7 +395,7 @@ int main(int count, char **words) {
     is_large = strcmp(words[2], "large") == 0;
     reconnects = strcmp(words[2], "connect") == 0;
     is_mixed = strcmp(words[2], "mixed") == 0;
-    port = atoi(words[1]);
+    server = read_address(words[1]);
     endpoints = atoi(words[4]);
     connections = atoi(words[3]);
     rate = atoi(words[6]);

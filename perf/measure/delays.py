@@ -1,13 +1,12 @@
 """The scenarios `delays` and `lossy`: loads that suffer first when requests are batched or share a connection."""
 
-import subprocess
 import time
 from argparse import Namespace
 from functools import partial
 
 from . import loads, machine, peer_tls
 from .deployment import DOMAIN, Deployment, Load, hosts
-from .network import Conditions, LongPath, build_wire
+from .network import Conditions, LongPath, build_wire, can_make_namespaces
 from .processes import Failure, free_port
 from .production import Figures
 from .report import Report
@@ -71,7 +70,7 @@ class Lossy(Deployment):
         return dict(loads.figures(result, {}))
 
     def run(self, bench: Bench, rounds: int, report: Report) -> None:
-        if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
+        if not can_make_namespaces():
             report.say("lossy: left out, because it may not create network namespaces here. Run it as root.\n")
             return
         machine.install_missing({"ip": "iproute2", "nft": "nftables", "sysctl": "procps"})

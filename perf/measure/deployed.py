@@ -7,6 +7,8 @@ from functools import partial
 
 from . import loads
 from .deployment import Deployment, Load, hosts, with_both_nodes
+from .network import can_make_namespaces
+from .placement import in_namespaces
 from .processes import Failure
 from .production import Figures
 from .report import Report
@@ -27,6 +29,8 @@ class Deployed(Deployment):
     def __init__(self, options: Namespace) -> None:
         super().__init__(Namespace(**{**vars(options), "seconds": options.short_seconds}))
         self.title += f", {options.short_rounds} rounds of {options.short_seconds} s"
+        if options.namespaces:
+            self.title += ", a network namespace for each hop"
         self.requests: Counter[System] = Counter()
         self.lines: Counter[System] = Counter()
         self.rates: dict[tuple[str, int], list[float]] = {}
@@ -46,6 +50,15 @@ class Deployed(Deployment):
         return figures
 
     def run(self, bench: Bench, rounds: int, report: Report) -> None:
+        if not self.options.namespaces:
+            self.run_loads(bench, report)
+            return
+        if not can_make_namespaces():
+            raise Failure("--namespaces may not create network namespaces here. Run it as root.")
+        with in_namespaces() as self.placement, bench.service_at(self.placement.agents):
+            self.run_loads(bench, report)
+
+    def run_loads(self, bench: Bench, report: Report) -> None:
         large = partial(self.browse, kind="large", connections=16)
         # Large responses come last, because they keep an endpoint's requests from sharing the session for a while.
         variants: dict[str, Load] = {

@@ -1,6 +1,6 @@
 """A server with --domain, a joined node, invited users and default logs, and as many hops of each peer. Scenarios build on this.
 
-Clients always enter at 127.0.0.1. The agents connect to that node, or to the one at 127.0.0.2. "server" is the sum of both nodes.
+Clients always enter at the first node. The agents connect to that node, or to the other. "server" is the sum of both nodes.
 """
 
 import json
@@ -18,6 +18,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 
 from . import loads, peer_tls
+from .placement import ON_LOOPBACK, Place
 from .processes import Failure, Program, free_port
 from .production import BACKENDS, LOGS, Figures
 from .report import Report
@@ -49,12 +50,13 @@ def printed_words(bench: Bench, *words: object) -> list[str]:
     return shlex.split(next(line for line in done.stdout.splitlines() if "--token" in line))
 
 
-def wait_for_route(bench: Bench, port: int, host: str) -> None:
+def wait_for_route(bench: Bench, address: str, port: int, host: str) -> None:
     """Gossip brings the route to the first node."""
     context = ssl.create_default_context(cafile=peer_tls.make_certificate(bench.folder))
+    context.check_hostname = False
     deadline = time.monotonic() + 20
     while time.monotonic() < deadline:
-        with closing(HTTPSConnection("127.0.0.1", port, timeout=20, context=context)) as connection:
+        with closing(HTTPSConnection(address, port, timeout=20, context=context)) as connection:
             connection.request("GET", "/bytes/4096", headers={"Host": host})
             if connection.getresponse().status == 200:
                 return
@@ -75,6 +77,7 @@ class Deployment:
     compared = ["cpu_us", "p99", "cpu_s_gb"]
     # An agent's listeners for each endpoint.
     replicas = 1
+    placement = ON_LOOPBACK
 
     def __init__(self, options: Namespace) -> None:
         self.options = options
@@ -109,31 +112,39 @@ class Deployment:
     def start_first_node(self, bench: Bench, *words: object) -> tuple[Program, Path, int]:
         """The node, its state folder and its port."""
         certificate, port = peer_tls.make_certificate(bench.folder), free_port()
+        address = self.placement.server.address
         state = bench.folder / f"state-{bench.started}"
         # The default gossip port may be taken. Once this key is gone again, invite-node chooses the address.
         config = state.with_suffix(".yaml")
         config.write_text(json.dumps({"cluster.gossip.bind_addr": "127.0.0.1:0"}))
-        flags = ["--domain", DOMAIN, "--proxy.bind-addr", f"127.0.0.1:{port}", "--proxy.tls.cert", certificate, "--proxy.tls.key", certificate]
+        flags = ["--domain", DOMAIN, "--proxy.bind-addr", f"{address}:{port}", "--proxy.tls.cert", certificate, "--proxy.tls.key", certificate]
         node = self.start_node(bench, state, "--config.path", config, *flags, *words)
         config.write_text("{}")
         return node, state, port
 
     def start_cluster(self, bench: Bench, *words: object) -> tuple[dict[str, Program], Path, int]:
         """The two nodes, the first one's state folder, and their port."""
-        first, state, port = self.start_first_node(bench, *words)
-        control = ["--server.control-socket", state.with_suffix(".sock")]
-        join = printed_words(bench, "invite-node", "--address", f"127.0.0.1:{free_port()}", *control)[2:]
-        second = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", "127.0.0.2")
+        server, node = self.placement.server, self.placement.node
+        with server.entered():
+            first, state, port = self.start_first_node(bench, *words)
+            control = ["--server.control-socket", state.with_suffix(".sock")]
+            join = printed_words(bench, "invite-node", "--address", f"{server.address}:{free_port()}", *control)[2:]
+        with node.entered():
+            second = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", node.address)
         return {"server": first, "node": second}, state, port
 
     def start_piko(self, bench: Bench, crosses: bool, log_format: str | None = None) -> System:
         flags = ["--proxy.access-log.format", log_format] if log_format else []
         keys = {"access_log": {"format": log_format}} if log_format else {}
         roles, state, port = self.start_cluster(bench, *flags)
+        visitors, server, node, agents = self.placement
+        url = f"https://{node.address if crosses else server.address}:{port}"
         for user, role in AGENTS.items():
-            roles[role] = self.start_agent(bench, user, state, f"https://127.0.0.{2 if crosses else 1}:{port}", **keys)
-            for host in hosts(user):
-                wait_for_route(bench, port, host)
+            with agents.entered():
+                roles[role] = self.start_agent(bench, user, state, url, **keys)
+            with visitors.entered():
+                for host in hosts(user):
+                    wait_for_route(bench, server.address, port, host)
         return System(f"piko-{log_format or 'default'}", port, roles, "https")
 
     def start_peer(self, bench: Bench, name: str, crosses: bool) -> System:
@@ -141,23 +152,30 @@ class Deployment:
         certificate = peer_tls.make_certificate(bench.folder)
         roles: dict[str, Program] = {}
 
-        def hop(role: str, targets: dict[str, int], threads: int, tls: str) -> int:
-            backends = "".join(BACKENDS[program].format(host=host, port=targets[user], tls=tls) for user in targets for host in hosts(user))
+        def hop(role: str, place: Place, targets: dict[str, str], threads: int, tls: str) -> str:
+            backend = partial(BACKENDS[program].format, tls=tls)
+            backends = "".join(backend(host=host, target=targets[user]) for user in targets for host in hosts(user))
             values = {"accept_tls": peer_tls.accepting(program, certificate), "backends": backends, "log": PEER_LOGS[program]}
-            values.update(connect_tls=tls, scheme="https" if tls else "http")
-            roles[role], port = bench.peer_hop(f"{program}-production", role, 0, threads, **values)
-            return int(port)
+            values.update(address=place.address, connect_tls=tls, scheme="https" if tls else "http")
+            with place.entered():
+                roles[role], port = bench.peer_hop(f"{program}-production", role, 0, threads, **values)
+            return f"{place.address}:{port}"
 
-        targets = {user: hop(role, {user: bench.service_port}, 1, "") for user, role in AGENTS.items()}
+        _, server, node, agents = self.placement
+        service = f"127.0.0.1:{bench.service_port}"
+        targets = {user: hop(role, agents, {user: service}, 1, "") for user, role in AGENTS.items()}
         tls = peer_tls.connecting(program, certificate) + (" alpn h2" if name == "haproxy-h2" else "")
-        for role in ("node", "server") if crosses else ("server",):
-            targets = dict.fromkeys(AGENTS, hop(role, targets, self.options.workers, tls))
-        return System(name, targets["ada"], roles, "https")
+        if crosses:
+            targets = dict.fromkeys(AGENTS, hop("node", node, targets, self.options.workers, tls))
+        entry = hop("server", server, targets, self.options.workers, tls)
+        return System(name, int(entry.rpartition(":")[2]), roles, "https")
 
     def browse(self, bench: Bench, system: System, kind: str = "http1", connections: int = 64, rate: int = 0, user: str = "ada") -> Figures:
-        command = [bench.tools / "browsers", system.port, kind, connections, ENDPOINTS, self.options.seconds, rate, f"{user}-", DOMAIN]
+        entry = f"{self.placement.server.address}:{system.port}"
+        command = [bench.tools / "browsers", entry, kind, connections, ENDPOINTS, self.options.seconds, rate, f"{user}-", DOMAIN]
         if system not in self.visitors:
-            self.visitors[system] = Visitors(command, system)
+            with self.placement.visitors.entered():
+                self.visitors[system] = Visitors(command, system)
         result, used = self.visitors[system].round(lambda system: loads.Sample(system).cpu)
         shares = {role: seconds / result["seconds"] for role, seconds in used.items()}
         return {**loads.figures(result, with_both_nodes(shares)), "requests": result["total"]}

@@ -2,21 +2,20 @@
 
 import ssl
 import statistics
-import subprocess
 import threading
 import time
 from argparse import Namespace
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 from functools import partial
 from http.client import HTTPResponse, HTTPSConnection
 
 from . import machine, peer_tls
 from .deployment import AGENTS, DOMAIN, PEER_LOGS, Deployment, hosts, printed_words, wait_for_route
 from .limits import earlier_name
-from .network import Conditions, LongPath, Side, build_wire
-from .processes import LIBC, Failure, Program, free_port
+from .network import Conditions, LongPath, build_wire, can_make_namespaces
+from .processes import Failure, Program, free_port
 from .production import Figures
 from .report import Report
 from .systems import Bench, System
@@ -27,18 +26,6 @@ WARM_SECONDS = 3
 REQUESTS_PER_SECOND = 4
 # The seconds between the starts of two downloads.
 VARIANTS = {"downloads start together": 0.0, "a download starts each second": 1.0}
-
-
-@contextmanager
-def inside(side: Side) -> Iterator[None]:
-    """This thread's new sockets, threads and processes belong to that machine."""
-    with open("/proc/thread-self/ns/net") as before, open(f"/run/netns/{side.name}") as there:
-        if LIBC.setns(there.fileno(), 0) != 0:
-            raise Failure(f"cannot enter the network namespace {side.name}")
-        try:
-            yield
-        finally:
-            LIBC.setns(before.fileno(), 0)
 
 
 class Visit:
@@ -114,7 +101,7 @@ class FarNodes(Deployment):
         roles = {"server": self.start_node(bench, state, *flags)}
         control = ["--server.control-socket", state.with_suffix(".sock")]
         join = printed_words(bench, "invite-node", "--address", path.server.address, *control)[2:]
-        with inside(path.agent):
+        with path.agent.entered():
             state = bench.folder / f"state-{bench.started}"
             roles["node"] = self.start_node(bench, state, *join, "--address", path.agent.address)
             for user, role in AGENTS.items():
@@ -132,7 +119,7 @@ class FarNodes(Deployment):
             roles[role], port = bench.peer_hop("haproxy-production", role, 0, self.options.workers, **values)
             return int(port)
 
-        with inside(path.agent):
+        with path.agent.entered():
             agent_port = hop("agent", f"127.0.0.1:{bench.service_port}")
             node = f"{path.agent.address}:443"
             hop("node", f"127.0.0.1:{agent_port} {connecting}", f"\n    bind {node} {accepting}")
@@ -141,24 +128,19 @@ class FarNodes(Deployment):
     def once(self, bench: Bench, start: Callable[[Bench, LongPath], System], pause: float) -> Figures:
         """Each round has a new network, because cancelled downloads leave their bytes on the path."""
         path = LongPath(bench.folder, bench.folder / "wire", 0.15, Conditions([], "cubic", 0))
-        usual_port = bench.service_port
         try:
-            service = bench.start("service", path.agent.words(bench.tools / "service"))
-            path.programs.append(service)
-            bench.service_port = int(service.wait_for(r"^(\d+)\n", service.output_path).group(1))
-            with inside(path.server):
+            with bench.service_at(path.agent), path.server.entered():
                 system = start(bench, path)
                 path.programs += system.roles.values()
                 for user in AGENTS:
-                    wait_for_route(bench, system.port, hosts(user)[0])
+                    wait_for_route(bench, "127.0.0.1", system.port, hosts(user)[0])
                 path.lose(10)
                 return Visit(bench, system).run(pause, 3 * self.options.seconds)
         finally:
-            bench.service_port = usual_port
             path.end()
 
     def run(self, bench: Bench, rounds: int, report: Report) -> None:
-        if subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode != 0:
+        if not can_make_namespaces():
             report.say("far-nodes: left out, because it may not create network namespaces here. Run it as root.\n")
             return
         machine.install_missing({"ip": "iproute2", "nft": "nftables", "sysctl": "procps"})

@@ -8,10 +8,12 @@ import itertools
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from .processes import Failure, Program
+from .processes import LIBC, Failure, Program
 
 SETTINGS = {
     "net.ipv4.tcp_rmem": "4096 131072 6291456",
@@ -29,6 +31,10 @@ def succeed(*command: object) -> None:
         raise Failure(f"{' '.join(words)}: {done.stderr.strip()}")
 
 
+def can_make_namespaces() -> bool:
+    return subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode == 0
+
+
 def build_wire(folder: Path) -> Path:
     source = Path(__file__).resolve().parents[1] / "wire.c"
     succeed(shutil.which("clang") or "cc", "-O2", "-std=gnu11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", folder / "wire", source)
@@ -36,10 +42,9 @@ def build_wire(folder: Path) -> Path:
 
 
 class Side:
-    """One of the two machines."""
+    """A network namespace that stands for one machine."""
 
-    def __init__(self, name: str, address: str, congestion_control: str) -> None:
-        self.congestion_control = congestion_control
+    def __init__(self, name: str, address: str) -> None:
         self.name, self.address = f"piko-wan-{os.getpid()}-{next(NUMBERS)}-{name}", address
         succeed("ip", "netns", "add", self.name)
 
@@ -50,10 +55,32 @@ class Side:
     def run(self, *command: object) -> None:
         succeed(*self.words(*command))
 
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """This thread's new sockets, threads and processes belong to that machine."""
+        with open("/proc/thread-self/ns/net") as before, open(f"/run/netns/{self.name}") as there:
+            if LIBC.setns(there.fileno(), 0) != 0:
+                raise Failure(f"cannot enter the network namespace {self.name}")
+            try:
+                yield
+            finally:
+                LIBC.setns(before.fileno(), 0)
+
+    def remove(self) -> None:
+        subprocess.run(["ip", "netns", "del", self.name], capture_output=True)
+
     def set_up(self) -> None:
         """What a machine has at its start."""
         self.run("sysctl", "-qw", *(f"{name}={value}" for name, value in SETTINGS.items()))
         self.run("ip", "link", "set", "lo", "up")
+
+
+class WireEnd(Side):
+    """One of the two machines of a long path."""
+
+    def __init__(self, name: str, address: str, congestion_control: str) -> None:
+        super().__init__(name, address)
+        self.congestion_control = congestion_control
 
     def add_route(self) -> None:
         """A namespace's default algorithm must be on the machine's short list, but a route may name any."""
@@ -99,11 +126,11 @@ class LongPath:
 
     def __init__(self, folder: Path, wire: Path, round_trip: float, conditions: Conditions) -> None:
         self.round_trip = round_trip
-        self.sides: list[Side] = []
+        self.sides: list[WireEnd] = []
         self.programs: list[Program] = []
         try:
             for name, address in (("server", "10.77.0.1"), ("agent", "10.77.0.2")):
-                self.sides.append(Side(name, address, conditions.congestion_control))
+                self.sides.append(WireEnd(name, address, conditions.congestion_control))
                 self.sides[-1].set_up()
                 if conditions.settings:
                     self.sides[-1].run("sysctl", "-qw", *conditions.settings)
@@ -126,4 +153,4 @@ class LongPath:
         for program in reversed(self.programs):
             program.end()
         for side in self.sides:
-            subprocess.run(["ip", "netns", "del", side.name], capture_output=True)
+            side.remove()

@@ -108,12 +108,12 @@ class Program:
                 raise Failure(f"{self.name} did not say {pattern!r}:\n{self.tail()}")
             time.sleep(0.002)
 
-    def wait_port(self, port, timeout=20):
+    def wait_port(self, port, timeout=20, address="127.0.0.1"):
         """Until somebody accepts connections there."""
         deadline = time.monotonic() + timeout
         while True:
             try:
-                socket.create_connection(("127.0.0.1", port), timeout=1).close()
+                socket.create_connection((address, port), timeout=1).close()
                 return
             except OSError:
                 if not self.is_running() or time.monotonic() > deadline:

@@ -23,8 +23,8 @@ from .systems import Bench, System, find_program
 WARM_SECONDS_MAX = 60
 STEADY_GROWTH = 1.05  # in two runs of the load
 BACKENDS = {
-    "haproxy": "backend {host}\n    server next 127.0.0.1:{port} {tls}\n",
-    "nginx": "upstream {host} {{ server 127.0.0.1:{port}; keepalive 64; keepalive_timeout 300s; keepalive_requests 1000000000; }}\n",
+    "haproxy": "backend {host}\n    server next {target} {tls}\n",
+    "nginx": "upstream {host} {{ server {target}; keepalive 64; keepalive_timeout 300s; keepalive_requests 1000000000; }}\n",
 }
 # The text for {log} in a peer's configuration: without and with its usual access log.
 LOGS = {"haproxy": ("", "log stderr format raw local0\n    option httplog"), "nginx": ("off", "/dev/stderr")}
@@ -114,7 +114,7 @@ class Production:
 
         def hop(role: str, target: int, threads: int, tls: str) -> tuple[Program, int]:
             hosts = (f"e{index}.example" for index in range(self.options.endpoints))
-            backends = "".join(BACKENDS[program].format(host=host, port=target, tls=tls) for host in hosts)
+            backends = "".join(BACKENDS[program].format(host=host, target=f"127.0.0.1:{target}", tls=tls) for host in hosts)
             values = {"accept_tls": peer_tls.accepting(program, certificate), "connect_tls": tls, "scheme": "https" if tls else "http"}
             values.update(backends=backends, log=LOGS[program][self.logs])
             started: tuple[Program, int] = bench.peer_hop(f"{program}-production", role, target, threads, executable, **values)

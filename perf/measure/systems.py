@@ -5,6 +5,7 @@ roles `server` and `agent` are what ratios compare: for a peer, the hop beside t
 is a third process that the load of raw TCP goes through where a user would run it; it is shown, and never part of a comparison.
 """
 
+from contextlib import contextmanager
 from pathlib import Path
 
 from . import peer_tls
@@ -41,8 +42,23 @@ class Bench:
         self.earlier = earlier
         self.folder, self.binaries, self.tools, self.threads = Path(folder), Path(binaries), Path(tools), threads
         self.started = 0
-        self.service = self.start("service", [self.tools / "service"])
-        self.service_port = int(self.service.wait_for(r"^(\d+)\n", self.service.output_path).group(1))
+        self.service, self.service_port = self.start_service()
+
+    def start_service(self):
+        service = self.start("service", [self.tools / "service"])
+        return service, int(service.wait_for(r"^(\d+)\n", service.output_path).group(1))
+
+    @contextmanager
+    def service_at(self, place):
+        """Meanwhile, new systems lead to a service on that machine."""
+        usual = self.service, self.service_port
+        with place.entered():
+            self.service, self.service_port = self.start_service()
+        try:
+            yield
+        finally:
+            self.service.end()
+            self.service, self.service_port = usual
 
     def start(self, name, command):
         self.started += 1
@@ -116,7 +132,7 @@ class Bench:
     def peer_hop(self, name, role, target, threads, executable=None, **values):
         """One hop from the configuration in peers/. A port can be lost between its choice and its use: then another."""
         program = name.partition("-")[0]
-        values = {"accept_tls": "", "connect_tls": "", "scheme": "http", **values}
+        values = {"address": "127.0.0.1", "accept_tls": "", "connect_tls": "", "scheme": "http", **values}
         template = next(PEERS.glob(f"{name}.*"))
         for attempt in range(3):
             port = free_port()
@@ -133,7 +149,7 @@ class Bench:
                          "envoy": ["--disable-hot-restart", "--concurrency", threads, "-l", "error", "-c"]}[program], path]
             hop = self.start(f"{name}-{role}", command)
             try:
-                hop.wait_port(port)
+                hop.wait_port(port, address=values["address"])
                 # nginx listens before its workers are there.
                 hop.wait_children(threads if program == "nginx" else 0)
                 return hop, port
