@@ -36,7 +36,11 @@ class Claim(Promise):
     def check(self, node):
         if self.is_in_force:
             self.claimed.served(node)
-            self.owner.tunnel(self.owner.endpoint("rival"), self.offer).expect(node, 409)
+            states = [row["state"] for row in node.status("routes") if row["name"] == self.offer.rpartition("=")[2]]
+            soon(states == ["active"], f"the claim is {states}")
+            # Another node may learn of the agent before its claim, and an owner may take over its own held claim.
+            if node is self.site.home:
+                self.owner.tunnel(self.owner.endpoint("rival"), self.offer).expect(node, 409)
         else:
             self.claimed.expect(node, *self.refusals)
 
