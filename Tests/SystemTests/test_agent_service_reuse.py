@@ -205,7 +205,8 @@ def test_an_ntlm_login_with_a_body_keeps_its_connection(node, host, share):
 
 
 @pytest.mark.parametrize("transport", ["mux"])
-def test_only_a_flood_of_refusals_keeps_its_connections(node, host, share):
+@pytest.mark.parametrize("flood, single", [(302, 401), (429, 302)])
+def test_only_a_flood_of_refusals_keeps_its_connections(node, host, share, flood, single):
     """Each close holds a local port, also in a forwarder such as docker-proxy, which turns a reset into a close."""
     with Web(reads_every_body=True) as web, Connection(node.proxy, DEADLINE) as client:
         port = free_port()
@@ -213,12 +214,14 @@ def test_only_a_flood_of_refusals_keeps_its_connections(node, host, share):
         assert send("GET").status == send("GET").status == 200
         began, connections = time.monotonic(), []
         while len(connections) - len(set(connections)) < 20:
-            connections.append(client.request("POST", "/302", body=SECRET, host=host).get("x-connection"))
+            connections.append(client.request("POST", f"/{flood}", body=SECRET, host=host).get("x-connection"))
             if time.monotonic() - began > 2 + len(connections) / 100:
                 pytest.skip("this machine is too slow for a flood")
             assert len(set(connections)) <= 1_002 + 50 * (time.monotonic() - began)
         assert len(set(connections[:1_000])) == 1_000
         assert counter(port, "piko_agent_kept_after_refusal_total") in (20, 21)
+        others = [client.request("POST", f"/{single}", body=SECRET, host=host).get("x-connection") for _ in range(20)]
+        assert len(set(others)) == 20
         # Django logs a reset as an error.
         assert not web.resets
 

@@ -233,8 +233,8 @@ private final class ServiceUpstream: HTTPUpstream {
     private let reuse: ReuseWatch?
     /// The exchanges that ended well on it.
     private var answers = 0
-    /// Whether the service may have left the request's body unread. It would take that body for the next visitor's request.
-    var mayHoldBody = false
+    /// Set if the service may have left the request's body unread. It would take that body for the next visitor's request.
+    var bodyRefusal: BodyRefusal?
     /// Whether its request could not have been sent again.
     var carriesUnrepeatable = false
 
@@ -275,7 +275,7 @@ private final class ServiceUpstream: HTTPUpstream {
         if isOutdated || hasShrunkBuffer { return giveUp() }
         // A login belongs to its connection, which no other visitor gets.
         if !isDedicated, let reuse {
-            if exchange(&mayHoldBody, with: false) { reuse.endAfterRefusal(self) }
+            if let refusal = bodyRefusal.take() { reuse.end(self, after: refusal) }
             if isIdle, carriesUnrepeatable { reuse.endIfSurplus(self) }
         }
         slots?.check()
@@ -510,7 +510,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture?.setHead(bytes, of: .response)
         // The agent's own answers have no first byte.
         guard summary.firstByte != nil else { return }
-        if status >= 300 { bodyCarrier?.mayHoldBody = true }
+        bodyCarrier?.bodyRefusal = BodyRefusal(status: status)
         if listener.settings.suggestsRewrite { adviseOnHost(status) }
         if let wait = slotWait.take() {
             wait.answered()

@@ -4,6 +4,18 @@ internal import PikoBase
 internal import PikoReactor
 internal import PikoTransport
 
+/// An answer after which the service may have left the request's body unread.
+enum BodyRefusal {
+    /// Most follow a form that the service has read.
+    case redirect
+    case error
+
+    init?(status: Int) {
+        guard status >= 300 else { return nil }
+        self = status < 400 ? .redirect : .error
+    }
+}
+
 /// Applies `ReuseMachine` to one pool, and ends the connections that must not be used again.
 final class ReuseWatch {
     private let loop: Loop
@@ -12,7 +24,8 @@ final class ReuseWatch {
     private var machine = ReuseMachine()
     /// Each rule has its own budget, as `SlotMachine` has, so that a flood of one kind can't use up another rule's closes.
     private var surplusCloses = CloseBudget(burstMax: 50)
-    private var refusalCloses = CloseBudget(burstMax: 1_000)
+    private var redirectCloses = CloseBudget(burstMax: 1_000)
+    private var errorCloses = CloseBudget(burstMax: 1_000)
 
     init(_ loop: Loop, pool: UpstreamPool, metrics: EndpointMetrics) {
         self.loop = loop
@@ -44,8 +57,13 @@ final class ReuseWatch {
 
     /// A connection has become idle, and the service may have left a body unread on it.
     /// In a flood it stays. Resets would not help: a forwarder such as docker-proxy turns them into closes, and runs out of ports.
-    func endAfterRefusal(_ upstream: HTTPUpstream) {
-        if refusalCloses.take(now: loop.now) { return upstream.giveUp() }
+    func end(_ upstream: HTTPUpstream, after refusal: BodyRefusal) {
+        let mayClose =
+            switch refusal {
+            case .redirect: redirectCloses.take(now: loop.now)
+            case .error: errorCloses.take(now: loop.now)
+            }
+        if mayClose { return upstream.giveUp() }
         metrics.keptAfterRefusal += 1
     }
 }
