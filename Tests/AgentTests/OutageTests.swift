@@ -57,7 +57,15 @@ import Testing
     @Test func aSuspensionDiffersFromADrain() {
         #expect(ConnectError(status: 503, text: "status 503: user suspended").failure == .suspended)
         #expect(ConnectError(status: 503, text: "cannot get a token: status 503: tenant suspended").failure == .suspended)
-        #expect(ConnectError(status: 503, text: "status 503: draining").failure == .refused(status: 503))
+        #expect(ConnectError(status: 503, text: "status 503: draining").failure == .draining)
+        #expect(ConnectError(status: 503, text: "status 503: too many tunnels").failure == .refused(status: 503))
+    }
+
+    @Test func aDrainedNodeGetsTwoAttemptsAfterEachWait() {
+        let hour = waits(.draining, for: .seconds(3_600)).map(\.wait)
+        let (returns, others) = (stride(from: 0, to: hour.count, by: 2), stride(from: 21, to: hour.count, by: 2))
+        #expect(returns.allSatisfy { hour[$0] < .milliseconds(200) })
+        #expect(others.allSatisfy { hour[$0] >= .seconds(15) })
     }
 
     @Test func onlyARefusalOfTheWholeTokenIsALockout() {

@@ -90,6 +90,38 @@ def test_a_drained_node_admits_an_agent_until_it_finds_another(clusters, peers, 
         assert admission(holder, "web") == 503
 
 
+@pytest.mark.parametrize("client", ["swift", "python"])
+def test_a_drained_node_costs_an_agent_no_further_wait(new_node, peers, program, service, tmp_path, client):
+    """As after a reboot: the node is still drained, and the agent's waits have grown."""
+    node = new_node(workers=1)
+    drain(node)
+    attempts = []
+
+    async def open_the_way_late(reader, writer):
+        attempts.append(time.monotonic())
+        if len(attempts) <= 5:
+            return writer.close()
+        far_reader, far_writer = await asyncio.open_connection(*node.upstream)
+        await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer), return_exceptions=True)
+
+    async def copy(reader, writer):
+        with contextlib.closing(writer):
+            while data := await reader.read(65_536):
+                writer.write(data)
+
+    way = peers.call(asyncio.start_server(open_the_way_late, "127.0.0.1", 0))
+    words = ["http", "web", service().port, *connect_flags(way.sockets[0].getsockname()), "--connect.transport", "mux"]
+    with PythonLaptop(tmp_path) as laptop:
+        if client == "swift":
+            program("agent", *words)
+        else:
+            laptop.start(*words[:-2])
+        wait_served(node)
+    peers.loop.call_soon_threadsafe(way.close)
+    # The next wait would be 3.2 s.
+    assert attempts[6] - attempts[5] < 3
+
+
 def test_a_drained_node_admits_only_a_listener_that_returns(new_node):
     node = new_node(workers=4)
 

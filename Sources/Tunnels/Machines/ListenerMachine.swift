@@ -51,6 +51,8 @@ package struct ListenerMachine {
         /// The server answered with this status instead of the upgrade.
         case refused(status: Int)
         case suspended
+        /// The node is drained or stopping.
+        case draining
         /// Something in front of the server answered in its place, like a CDN's 521 or an ingress's 404.
         case outage
 
@@ -60,7 +62,7 @@ package struct ListenerMachine {
         /// Whether the next attempt may well succeed by itself.
         var isTransient: Bool {
             switch self {
-            case .unreachable, .suspended, .outage: true
+            case .unreachable, .suspended, .draining, .outage: true
             case .refused(let status): [408, 429, 500, 502, 503, 504].contains(status)
             }
         }
@@ -162,6 +164,7 @@ package struct ListenerMachine {
             return .none
         case (.connecting, .failed(let failure, let isSpare)):
             state = .waiting
+            if !isSpare, outage.returnsAtOnce(after: failure) { return .wait(backoff.withJitter(limits.backoff.firstWait)) }
             return .wait(outage.wait(after: failure, isSpare: isSpare, &backoff, now: now))
         case (.waiting, .partnerLeft), (.replacing(_, false), .partnerLeft):
             return endSpareOutage() ? .wait(backoff.next()) : .none

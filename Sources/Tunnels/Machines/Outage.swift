@@ -24,9 +24,16 @@ struct Outage {
     private var began = Instant.never
     /// The sum of the waits after refusals. Time without an answer says nothing about the next answer.
     private var refusedTime = Duration.zero
+    private var isReturning = false
 
     /// Whether the last attempt failed beside a working tunnel.
     var isSpare: Bool { spareSince != nil }
+
+    /// A drained node admits a listener that returns, so each wait is followed by two attempts.
+    mutating func returnsAtOnce(after failure: ListenerMachine.ConnectFailure) -> Bool {
+        isReturning = failure == .draining && !isReturning
+        return isReturning
+    }
 
     mutating func wait(after failure: ListenerMachine.ConnectFailure, isSpare: Bool = false, _ backoff: inout Backoff, now: Instant)
         -> Duration

@@ -26,7 +26,8 @@ extension ConnectError {
         // Only a proxy's 407 must be retried slowly, because it may lock an account.
         if isForeign, status != 407 { return .outage }
         // Servers answer a suspended agent with 503, because agents of Piko v0.9 exit after a 403.
-        return status == 503 && description.contains(" suspended") ? .suspended : .refused(status: status)
+        if status == 503, description.contains(" suspended") { return .suspended }
+        return status == 503 && description.contains(": draining") ? .draining : .refused(status: status)
     }
 
     /// Whether the server would refuse this token for every endpoint.

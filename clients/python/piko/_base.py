@@ -43,3 +43,7 @@ class Refused(Error):
 
 class Outage(Error):
     """The server is unreachable or busy, so another attempt may work."""
+
+
+class Draining(Outage):
+    """The node is drained or stopping."""

@@ -9,7 +9,7 @@ import secrets
 import time
 from typing import Any
 
-from ._base import Error, Outage, Refused, log, printable
+from ._base import Draining, Error, Outage, Refused, log, printable
 from ._channel import cancel, spawn, within
 from ._http import Head
 from ._server import ANSWER_SECONDS, PROXY_PAUSE_SECONDS, Answer, Connector
@@ -39,6 +39,7 @@ class Listener:
         self._sessions: list[Session] = []
         self._tasks: list[asyncio.Task[None]] = []
         self._wait = FIRST_WAIT
+        self._is_returning = False
         self._problem = ""
         # The server's reason for each host without a certificate. It is empty during an order.
         self._uncertified: dict[str, str] = {}
@@ -95,6 +96,7 @@ class Listener:
         if number := answer.head.get("x-piko-session-number"):
             self._tasks = [task for task in self._tasks if not task.done()]
             self._tasks.append(spawn(self._follow(session, number, answer.head.get("x-piko-node-mark"))))
+        self._is_returning = False
         self._problem = ""
         log.info("Connected %s to %s", self.endpoint, self._connector.url)
         return answer
@@ -127,6 +129,10 @@ class Listener:
         if error and str(error) != self._problem:
             self._problem = str(error)
             log.warning("Retrying: %s", error)
+        # A drained node admits a listener that returns, so each wait is followed by two attempts.
+        self._is_returning = isinstance(error, Draining) and working is None and not self._is_returning
+        if self._is_returning:
+            return await asyncio.sleep(FIRST_WAIT)
         status = error.status if isinstance(error, Refused) else 0
         seconds = LONG_WAITS.get(status, self._wait) * random.uniform(1, 1.2)
         self._wait = min(2 * self._wait, WAIT_MAX)

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
-from ._base import PROGRAM, PYTHON, VERSION, Error, Outage, Refused, json_object, printable
+from ._base import PROGRAM, PYTHON, VERSION, Draining, Error, Outage, Refused, json_object, printable
 from ._channel import TLS, Address, Channel, Socket, dial_any, is_local_name, resolve, within
 from ._http import STATUS_LINE, Head, body
 from ._profile import Claims, Profile, login_fields
@@ -258,6 +258,8 @@ class Connector:
         elif status == 401:
             hint = f"{hint}; ask its operator for a new token".removeprefix("; ")
         text = printable(f"{self.url} answered {status}: {reason}; {hint}".removesuffix("; "))
+        if reason == "draining":
+            return Draining(text)
         return Outage(text) if status in (408, 500, 503) else Refused(text, status)
 
     async def _dial(self) -> tuple[Socket, float]:
