@@ -27,7 +27,7 @@ from peer.secure import connect_flags
 from peer.server import Server
 from programs import BIN, Node, Program
 
-pytest.register_assert_rewrite("support")
+pytest.register_assert_rewrite("support", "promises")
 
 BACKENDS = abilities.backends()
 TRANSPORTS = os.environ.get("PIKO_TRANSPORTS", "mux,direct").split(",")

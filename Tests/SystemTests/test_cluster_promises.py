@@ -29,6 +29,7 @@ def name_of(value):
 
 
 def cross(folder, owner, source, transitions, share_of_pairs):
+    assert set(NAMES) <= {kind.__name__ for kind in TABLE}, "PIKO_PROMISES names an unknown class"
     dice = random.Random(f"{SEED} {owner.__name__} {source}")
     with releasing_ports(), contextlib.closing(Site(folder, source)) as site:
         site.start()
@@ -65,4 +66,3 @@ def test_whatever_is_left_out_has_a_reason():
     for kind in TABLE:
         for case, reason in kind.leaves_out.items():
             assert case in [*TRANSITIONS, *OWNERS, Place.SECOND] and reason, kind
-    assert set(NAMES) <= {kind.__name__ for kind in TABLE}
