@@ -24,8 +24,6 @@ enum Capability: CaseIterable {
     /// Records the tokens that it makes for tenants.
     case tokenList
     case adminHost
-    /// Refuses visitors while records with rules are lost.
-    case ruleMark
     /// Keeps the shared settings and their files while records with guards are lost.
     case lostSettings
     /// The value `auto` of `proxy.reconnect_wait` and `cluster.ready_timeout`.
@@ -43,7 +41,6 @@ enum Capability: CaseIterable {
         case .members: .v5
         case .access, .events: .v6
         case .eventOptions, .tokenList, .adminHost: .v7
-        case .ruleMark: .v9
         case .lostSettings, .automaticWaits: .v10
         case .recordLevels, .affinity: .v11
         }

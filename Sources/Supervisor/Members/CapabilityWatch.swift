@@ -39,6 +39,6 @@ final class CapabilityWatch: NodeFeature {
     func objection(toProgram report: JSONValue) -> String? {
         let program = TrialReport(json: report)
         guard let use = uses().first(where: { !program.supports($0.capability) }) else { return nil }
-        return "the other version \(use.fault)"
+        return "the other version \(use.fault); remove that key first, and keep this version installed until then (docs/upgrading.md)"
     }
 }
