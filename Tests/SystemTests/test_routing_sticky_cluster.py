@@ -119,6 +119,27 @@ def test_no_client_changes_its_replica_when_nodes_upgrade_drain_and_restart(site
     assert [visit.result() for visit in visits] == [{name} for name in clients.values()]
 
 
+@pytest.mark.parametrize("security", ["tls"])
+@pytest.mark.parametrize("transport", ["direct", "mux"])
+def test_sticky_requests_during_a_handover_starve_no_replica(site, replicas, transport):
+    site = site("cookie", reconnect_wait=f"{10 * SLOW}s")
+    node = site.nodes[0]
+    for name in "ab":
+        site.agent(replicas.port(name), "--connect.transport", transport, at=node)
+    site.wait_listeners(2)
+    clients = clients_of("ab", site)
+
+    def new_visitors():
+        return {Client(1, site.headers).ask(node.proxy) for _ in range(8)}
+
+    for _ in range(4):
+        assert command(node, "reload", "--new-workers")[0] == 0
+        # A crowd finds no idle data connections, so workers relay its requests.
+        with ThreadPoolExecutor(16) as pool:
+            assert list(pool.map(lambda client: client.ask(node.proxy), 40 * [*clients])) == 40 * [*clients.values()]
+        wait_until(lambda: new_visitors() == {"a", "b"}, 10 * SLOW, "new visitors at both replicas")
+
+
 @pytest.mark.parametrize("affinity", MODES)
 def test_only_the_clients_of_a_failed_replica_move(site, replicas, affinity):
     site = site(affinity)

@@ -72,9 +72,7 @@ final class AgentTable {
         let agents = agents(of: endpoint)
         guard agents.count > 1 || namesOnlyAgent else { return nil }
         // A mark doesn't say which request it is for, so a sticky client's agent is chosen again.
-        if isLocal, let place = agents.first(where: { hasSession($0, endpoint) && region.takeSent($0) }), affinity == .none,
-            let load = region.load(place)
-        {
+        if isLocal, let place = takeMark(endpoint), affinity == .none, let load = region.load(place) {
             return ChosenAgent(place: place, worker: nil, traits: load.traits)
         }
         var refused: UInt64?
@@ -109,6 +107,11 @@ final class AgentTable {
             running.chosen(place, turns: choice.turns, isSent: !isHere)
             return ChosenAgent(place: place, worker: isHere ? nil : load.worker, traits: load.traits)
         }
+    }
+
+    /// An agent of this worker for which another has sent a request.
+    func takeMark(_ endpoint: Endpoint) -> AgentPlace? {
+        agents(of: endpoint).first { hasSession($0, endpoint) && region.takeSent($0) }
     }
 
     /// Nil unless this worker can reach that session now.

@@ -170,8 +170,11 @@ final class Router {
         guard let list = endpoint.listeners.list else { return }
         let routing = StickyRouting(port: port, endpoint: endpoint, list: list, needs: needs, origin: origin, facts: facts)
         facts.sticky = routing.step(&route, skipsThisNode: false)
+        let stays = facts.sticky == .here && routing.staysAtWorker(route, isLocal: isLocal(origin))
+        // A mark that nobody takes would count as its agent's load for good.
+        if facts.sticky != nil, isLocal(origin), !stays { _ = port.agents.takeMark(endpoint) }
         guard facts.sticky == .here else { return route.chosen = nil }
-        chooseAgent(endpoint, needs, origin, isLocal: routing.staysAtWorker(route, isLocal: isLocal(origin)), into: &facts)
+        chooseAgent(endpoint, needs, origin, isLocal: stays, into: &facts)
         guard facts.agent == nil else { return }
         route.sticky.session = nil
         facts.sticky = routing.step(&route, skipsThisNode: true)
