@@ -10,10 +10,11 @@ public final class StandardErrorSink: LogSink {
     @safe nonisolated(unsafe) public static let shared = StandardErrorSink()
 
     /// Access lines wait until they have this size, or for this time after the last write.
-    private static let batchBytes = 16_384
-    private static let batchTime = Duration.milliseconds(20)
+    private static let batchBytes = 32_768
+    private static let batchTime = Duration.milliseconds(100)
     /// After the reader has taken something, it will probably take more soon.
     private static let retryTimeMin = Duration.milliseconds(1)
+    private static let retryTimeMax = Duration.milliseconds(20)
 
     private let output = cio_log_open(2)
     private let backlog = LogBacklog(bytesMax: 3 << 20)
@@ -92,7 +93,7 @@ public final class StandardErrorSink: LogSink {
 
     private func retryLater(hasProgressed: Bool) {
         var time = Self.retryTimeMin
-        if let retryTime, !hasProgressed { time = min(retryTime * 2, Self.batchTime) }
+        if let retryTime, !hasProgressed { time = min(retryTime * 2, Self.retryTimeMax) }
         retryTime = time
         timer?.schedule(after: time)
     }
