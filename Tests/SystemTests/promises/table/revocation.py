@@ -1,6 +1,8 @@
 """Revocation and suspension: docs/access.md, docs/owners.md and docs/tokens.md. What was revoked stays so for the rest of the run."""
 
-import threading
+import contextlib
+import fcntl
+import os
 
 from ..owners import Operator, User, jti_of, numbers
 from ..promise import Guard, Promise, promise
@@ -10,7 +12,17 @@ from ..transitions import agent_upgrade
 from ..visits import Fate, IdleStranger, Stream
 
 NO_TUNNEL = {agent_upgrade: "an agent that cannot connect does not upgrade"}
-file_lock = threading.Lock()
+
+
+@contextlib.contextmanager
+def locked(folder):
+    """The server takes this lock while it adds its own lines to the list."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 def revoke(owner, **claim):
@@ -83,7 +95,7 @@ class RevokedInFile(Revocation):
 
     def revoke(self):
         path = self.site.revocation_list(self.site.home)
-        with file_lock:
+        with locked(self.site.home.state):
             self.site.revoked_ids.append(jti_of(self.credential))
             replace_file(path, f"{path.read_text().replace('[]', '')}\n- jti: {jti_of(self.credential)}\n")
 
