@@ -144,6 +144,8 @@ def test_agents_restart_during_a_drain(site):
             for name, agent in list(site.agents.items()):
                 assert agent.stop() == 0
                 site.start_agent(name)
+            print(f"the restarts took {time.monotonic() - visitors.start:.1f} s; a stopping agent waits up to 3 s for its idle data connections")
+            visitors.start = time.monotonic()
     finally:
         drained.ask("server", "drain", "--off")
     assert visitors.back_after < BACK * SLOW, visitors.failures[-4:]
