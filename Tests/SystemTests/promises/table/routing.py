@@ -152,8 +152,9 @@ class CookieAffinity(Promise):
             assert answer.has("set-cookie") == self.is_in_force
             if self.is_in_force:
                 cookie = self.cookies.setdefault(service, answer.get("set-cookie").partition(";")[0])
-                for _ in range(3):
-                    self.visit.but(("Cookie", cookie), service=service).served(node)
+                reached = {self.visit.but(("Cookie", cookie)).served(node).get("service") for _ in range(3)}
+                # After a restart, one worker can hear of the second replica later than another.
+                soon(reached == {service}, f"the cookie of {service} leads to {reached}")
 
     def hold(self, node):
         """New visitors would avoid a replica that carries streams."""
