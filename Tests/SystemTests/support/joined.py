@@ -102,7 +102,7 @@ class Member:
         def answer() -> object:
             try:
                 return self.get(name, target).status
-            except ssl.SSLError as error:
+            except (ssl.SSLError, ConnectionRefusedError) as error:
                 return error
 
         wait_until(lambda: answer() == status, DEADLINE, lambda: f"{name}: {answer()}\n{self.server.tail()}", 0.1)
