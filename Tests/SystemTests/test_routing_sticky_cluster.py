@@ -295,6 +295,8 @@ def test_a_node_of_0_10_0_keeps_the_key_out(joined, program, replicas, monkeypat
     # The older program may fail in its trial run, before it is asked for its capabilities.
     reasons = ["the other version can't read", "is not a rule"]
     new.server.expected_errors += reasons
+    for node in nodes:
+        node.server.expected_errors.append("wait until the old workers have ended")
 
     def switch(node, programs):
         return node.run("upgrade", "--binary", programs / "piko")
