@@ -5,6 +5,7 @@ import json
 import os
 import re
 import socket
+import subprocess
 from typing import Any
 
 import pytest
@@ -57,6 +58,13 @@ def passed(node: Any) -> int:
     return int(re.findall(r"connections: (\d+)", command(node, "workers")[1])[0])
 
 
+def bytes_in_transit(address: tuple[str, int]) -> int:
+    """What the kernel holds in either direction of the connections to that port."""
+    end = f"{address[0]}:{address[1]}"
+    table = subprocess.check_output(["ss", "-tnH", "state", "established", f"( src {end} or dst {end} )"], text=True)
+    return sum(int(queue) for row in table.splitlines() for queue in row.split()[:2])
+
+
 def test_a_burst_of_descriptors_leaves_room_for_the_admin_port(clusters: Any, tunnel: Any, endpoint: str, host: str) -> None:
     """A busy worker finds more descriptors in its control socket than it has room for, and an admin's connection behind them."""
     far = clusters.node()
@@ -77,6 +85,8 @@ def test_a_burst_of_descriptors_leaves_room_for_the_admin_port(clusters: Any, tu
         with frozen([near.pid]):
             for client in clients[1:]:
                 client.sendall(head)
+            # A turn reads only some of the clients. The last ones take a few more turns to reach the control socket.
+            wait_until(lambda: bytes_in_transit(near.proxy) == 0, 5 * SLOW, "the requests")
             for _ in range(3):
                 assert watcher.request(target="/health", host="admin").status == 200
             busy.enter_context(frozen(workers))
