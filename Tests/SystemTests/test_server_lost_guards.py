@@ -113,10 +113,13 @@ def test_a_cluster_without_rules_heals(site):
     assert site.launch()
     first.wait_status("other", NO_AGENT)
     assert first.server.logged("access rules are lost") and "suspended" in site.succeeds("users", "show", "sam")
+    assert not list(first.state.glob("shared.yaml.lost-*"))
     spoil(first, lambda: applied(first, WIKI))
+    # An apply that comes before the healed node has compared its files with the records keeps a copy, to be safe.
+    copies = set(first.state.glob("shared.yaml.lost-*"))
     assert site.launch()
     first.wait_status("other", NO_AGENT)
-    assert first.get("wiki").status == CLOSED and not list(first.state.glob("shared.yaml.lost-*"))
+    assert first.get("wiki").status == CLOSED and set(first.state.glob("shared.yaml.lost-*")) == copies
 
 
 def test_a_server_with_only_users_limits_and_revocations_stays_open(site):
