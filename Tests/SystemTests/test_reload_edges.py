@@ -225,9 +225,10 @@ def test_agents_that_say_go_away_in_the_middle(new_node, tunnel, peers, endpoint
 # ---- Bytes that are still queued ----
 
 
+@once
 def test_slow_readers_of_a_last_response(new_node, tunnel, host):
     """A response with `Connection: close` whose exchange is over waits in the worker for its client to read: that worker
-    ends no sooner."""
+    ends no sooner. A spliced response never waits like that, because its exchange lasts until the kernel has the last byte."""
     node = new_node(workers=1)
     served = set()
 
