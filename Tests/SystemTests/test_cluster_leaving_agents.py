@@ -296,5 +296,5 @@ def test_the_longer_wait_has_the_same_bound(served):
         first.send(f"GET / HTTP/1.1\r\nHost: {WEB}\r\n\r\n")
         wait_until(lambda: metric(other, "piko_proxy_reconnect_waits_total"), DEADLINE, "a waiting request")
         assert request(other.proxy, host=WEB, timeout=DEADLINE).status == 502
-        assert metric(other, "piko_proxy_reconnect_waits_total") == 1
+        assert metric(other, "piko_refused_by_limit_total") == 1
     assert holder.wait() == 0

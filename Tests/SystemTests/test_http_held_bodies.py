@@ -11,7 +11,7 @@ import pytest
 from peer import agent as agents
 from peer import http1
 from peer.http1 import Connection, request, wait_until
-from programs import HEAVY, SLOW, metric, resident_bytes
+from programs import HEAVY, SLOW, resident_bytes
 from support.logins import OK, verdict
 from support.rules import rules
 from support.webhooks import REFUSED, SECRET, signed
@@ -103,23 +103,3 @@ def test_forward_auth_answers_share_a_limit(new_node, tunnel, peers):
         peers.call(checker.abort())
     tunnel(node, agents.Recorder(lambda asked: long), name="checker", judged=False)
     wait_until(lambda: ask("long").body == bytes(MIB), 30 * SLOW, "the room of the aborted answers")
-
-
-@pytest.mark.parametrize("framing", ["Content-Length: 30000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n7530\r\n"])
-def test_a_body_that_follows_its_head_counts_as_waiting(new_node, tunnel, peers, host, framing):
-    node = new_node(workers=1, config="proxy: {reconnect_wait: 25s, limits: {max_waiting_bytes: 50000}}")
-    agent = tunnel(node, judged=False)
-    assert request(node.proxy, host=host).status == 200
-    peers.call(agent.abort())
-    node.wait_log("agent disconnected")
-    with Connection(node.proxy, timeout=10 * SLOW) as fits, Connection(node.proxy, timeout=10 * SLOW) as exceeds:
-        for client in (fits, exceeds):
-            client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\n{framing}")
-        wait_until(lambda: metric(node, "piko_proxy_reconnect_waits_total") == 2, 10 * SLOW)
-        fits.send(bytes(30_000) + b"\r\n0\r\n\r\n" * ("chunked" in framing))
-        assert metric(node, "piko_refused_by_limit_total") == 0
-        exceeds.send(bytes(30_000))
-        assert (exceeds.read_response().status, metric(node, "piko_refused_by_limit_total")) == (502, 1)
-        assert metric(node, "piko_proxy_reconnect_waits_total") == 2, "it was refused only when the others began to wait anew"
-        tunnel(node)
-        assert fits.read_response().status == 200

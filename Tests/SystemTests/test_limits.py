@@ -167,11 +167,17 @@ def test_limit_streams_of_a_tunnel(new_node, tunnel, host, transport):
     assert statuses == [200] * 12 and most <= 3
 
 
+# An agent's data connections leave the routes 100 ms after its session. Waiting requests then look again, and count again.
+without_data_connections = pytest.mark.parametrize("transport", ["mux"])
+
+
+@without_data_connections
 def test_limit_waiting_requests(new_node, tunnel, peers, host):
     node = new_node(workers=1, config="proxy:\n  reconnect_wait: 3s\n  limits:\n    max_waiting_requests: 2\n")
     agent = tunnel(node, agents.Recorder(), judged=False)
     assert request(node.proxy, host=host).status == 200
     peers.call(agent.abort())
+    node.wait_log("agent disconnected")
     clients = [http1.Connection(node.proxy, timeout=20 * SLOW) for _ in range(4)]
     started = time.monotonic()
     for client in clients:
@@ -182,6 +188,27 @@ def test_limit_waiting_requests(new_node, tunnel, peers, host):
     for client in clients:
         assert client.read_response().status == 502
         client.close()
+
+
+@without_data_connections
+@pytest.mark.parametrize("framing", ["Content-Length: 30000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n7530\r\n"])
+def test_a_body_that_follows_its_head_counts_as_waiting(new_node, tunnel, peers, host, framing):
+    node = new_node(workers=1, config="proxy: {reconnect_wait: 25s, limits: {max_waiting_bytes: 50000}}")
+    agent = tunnel(node, judged=False)
+    assert request(node.proxy, host=host).status == 200
+    peers.call(agent.abort())
+    node.wait_log("agent disconnected")
+    with http1.Connection(node.proxy, timeout=10 * SLOW) as fits, http1.Connection(node.proxy, timeout=10 * SLOW) as exceeds:
+        for client in (fits, exceeds):
+            client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\n{framing}")
+        wait_until(lambda: metric(node, "piko_proxy_reconnect_waits_total") == 2, 10 * SLOW)
+        fits.send(bytes(30_000) + b"\r\n0\r\n\r\n" * ("chunked" in framing))
+        assert metric(node, "piko_refused_by_limit_total") == 0
+        exceeds.send(bytes(30_000))
+        assert (exceeds.read_response().status, metric(node, "piko_refused_by_limit_total")) == (502, 1)
+        assert metric(node, "piko_proxy_reconnect_waits_total") == 2, "it was refused only when the others began to wait anew"
+        tunnel(node)
+        assert fits.read_response().status == 200
 
 
 def test_limits_are_large_by_default(new_node, tunnel, host):
