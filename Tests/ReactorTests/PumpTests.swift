@@ -229,7 +229,8 @@ extension ReactorTests {
             let next = try Chain(loop)
             first.far.pauseReading()
             #expect(first.left.pump(to: first.right, length: 1 << 30))
-            let piece = [UInt8](repeating: 1, count: 500_000)
+            // More than the sockets hold by default, so one write fills the pipe.
+            let piece = [UInt8](repeating: 1, count: 8_000_000)
             wait(loop, "bytes that stay in the pipe") {
                 if first.outer.isWritable { first.outer.write(piece.span) }
                 let taken = first.right.takenBytes
