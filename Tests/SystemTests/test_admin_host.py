@@ -14,7 +14,7 @@ from support import joined as joining
 from support.api import Api, new_key
 from support.domain import certificate, own_certificate, piko, succeeds
 from support.joined import DEADLINE, DOMAIN, JoinedCluster, joined  # noqa: F401
-from support.releases import VERSION_0_6_0, VERSION_0_10_0, built
+from support.releases import PREVIOUS, VERSION_0_6_0, built
 from support.tokens import bearer
 
 HOST = f"admin.{DOMAIN}"
@@ -325,5 +325,5 @@ def test_a_mixed_cluster_and_the_way_back(joined, monkeypatch):  # noqa: F811
     wait_until(lambda: "+hosting" in str(first.status(f"gossip/nodes/{second.id}")), DEADLINE)
     fields = bearer(new_key(first.control[1]))
     set_host(first)
-    assert change(second, built(VERSION_0_10_0)).returncode == 0
+    assert change(second, built(PREVIOUS)).returncode == 0
     wait_until(lambda: second.get(HOST, "/api/v1/users", headers=fields).status == 200, DEADLINE)

@@ -23,7 +23,7 @@ from support.api import Api, new_key
 from support.confinement import is_sanitized
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import VERSION_0_4_0, VERSION_0_10_0, built
+from support.releases import PREVIOUS, VERSION_0_4_0, built
 from support.tokens import SECRET, token
 
 BODY = b"x" * 100
@@ -436,8 +436,8 @@ def test_a_cluster_of_0_4_0_keeps_its_totals(site, monkeypatch, tmp_path):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_800)
-def test_a_cluster_of_0_10_0_keeps_its_totals_through_a_rollback(site, monkeypatch, tmp_path):
-    old = built(VERSION_0_10_0)
+def test_a_cluster_of_the_previous_release_keeps_its_totals_through_a_rollback(site, monkeypatch, tmp_path):
+    old = built(PREVIOUS)
     with monkeypatch.context() as patch:
         patch.setattr(support.joined, "BIN", old)
         site = site(2)

@@ -12,7 +12,7 @@ from programs import BIN, Program
 from support.joined import DEADLINE, DOMAIN
 from support.machines import network  # noqa: F401
 from support.own_faults import frozen
-from support.releases import VERSION_0_8_0, VERSION_0_10_0, built
+from support.releases import PREVIOUS, VERSION_0_8_0, built
 
 # A silent link is cut after 30 s.
 LINK_END = 25
@@ -132,7 +132,7 @@ def test_gossip_crosses_a_path_that_drops_large_packets(network, share):
 @pytest.mark.soak
 def test_the_packet_size_follows_a_rollback_and_an_upgrade(network, share):
     near, far = grow(network, 2)
-    for programs in built(VERSION_0_10_0), BIN:
+    for programs in built(PREVIOUS), BIN:
         assert "restart" not in far.ask("server", "upgrade", "--binary", programs / "piko")
         assert "restart" not in far.ask("server", "reload")
         near.sees(near.address, far.address)

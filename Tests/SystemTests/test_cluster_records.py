@@ -21,7 +21,7 @@ from peer.records import STORED, call_secret, file_of, push, record
 from programs import BIN, SLOW
 from support.domain import succeeds
 from support.ports import free_port
-from support.releases import VERSION_0_3_0, VERSION_0_10_0, built
+from support.releases import PREVIOUS, VERSION_0_3_0, built
 from support.reload import changed, command
 
 GOSSIP_KEY = "the key that workers hold too"
@@ -280,7 +280,7 @@ def test_records_survive_upgrades_and_a_rollback(start):
     changed(b, "upgrade")
     assert push(b, SECRET, record("eve")) == STORED
     agree([a, b], 3, timeout=2)
-    assert command(b, "upgrade", "--binary", built(VERSION_0_10_0) / "piko")[0] == 0
+    assert command(b, "upgrade", "--binary", built(PREVIOUS) / "piko")[0] == 0
     assert push(a, SECRET, record("ada", is_ended=True)) == STORED
     agree([a, b], 2)
     assert command(b, "upgrade", "--binary", BIN / "piko")[0] == 0

@@ -255,8 +255,8 @@ def test_beside_version_0_5_0(gateway, monkeypatch):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_800)
-def test_the_events_of_0_10_0_outlast_an_upgrade_and_a_rollback(gateway, monkeypatch):
-    released = releases.built(releases.VERSION_0_10_0)
+def test_the_events_of_the_previous_release_outlast_an_upgrade_and_a_rollback(gateway, monkeypatch):
+    released = releases.built(releases.PREVIOUS)
     monkeypatch.setattr("support.domain.BIN", released)
     nodes = gateway.grow(3)
     agent = gateway.connect(nodes[0])

@@ -15,7 +15,7 @@ from support.clocks import FakeClock
 from support.domain import DEADLINE, piko, succeeds
 from support.events import call, events, gateway, problems, wait_event  # noqa: F401
 from support.joined import joined  # noqa: F401
-from support.releases import VERSION_0_6_0, VERSION_0_10_0, built
+from support.releases import PREVIOUS, VERSION_0_6_0, built
 from support.tokens import SECRET, bearer, token
 from support.users import Member, Team, team  # noqa: F401
 
@@ -271,7 +271,7 @@ def test_tokens_and_revocations_work_beside_0_6_0_and_after_going_back(team, pro
         wait_until(lambda: found(new) == found(old) == statuses, DEADLINE, lambda: (found(new), found(old)))
 
     expect(101, 401, 101, 101)
-    succeeds("server", "upgrade", "--binary", built(VERSION_0_10_0) / "piko", *new.control)
+    succeeds("server", "upgrade", "--binary", built(PREVIOUS) / "piko", *new.control)
     call(new, "POST", "revocations", {"tenant": "acme", "jti": later["jti"]})
     expect(101, 401, 101, 401)
     # This node got all its records as version 0.6.0.

@@ -13,7 +13,7 @@ from programs import BIN, SLOW, Program
 from support.domain import succeeds
 from support.joined import DEADLINE
 from support.load import Load
-from support.releases import SINCE_0_5_0, VERSION_0_4_0, VERSION_0_10_0, build_of, built
+from support.releases import PREVIOUS, SINCE_0_5_0, VERSION_0_4_0, build_of, built
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
 
@@ -120,7 +120,7 @@ def test_it_upgrades_node_by_node_under_load(cluster, program, service):
     cluster.check()
 
 
-@pytest.mark.parametrize("release", [VERSION_0_10_0])
+@pytest.mark.parametrize("release", [PREVIOUS])
 def test_it_goes_back_under_load_with_what_this_build_stored(cluster, release, program, service, monkeypatch):
     nodes = cluster.site.nodes
     for node in nodes:

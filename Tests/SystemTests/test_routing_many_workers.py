@@ -12,7 +12,7 @@ from programs import BIN, SLOW, metric
 from support import udp
 from support.load import Load
 from support.ports import free_port
-from support.releases import VERSION_0_10_0, built
+from support.releases import PREVIOUS, built
 from support.reload import changed, command, generations
 from support.tcp_ports import connect, echoes, entry, is_served, ports
 from support.udp import echo  # noqa: F401
@@ -127,8 +127,8 @@ def test_data_connections_do_not_count_as_tunnels(new_node, real_agent, service,
 @pytest.mark.timeout(1_200)
 @direct_only
 @pytest.mark.parametrize("tls", [False, True])
-def test_upgrade_from_0_10_0_with_16_workers(new_node, real_agent, service, endpoint, host, at_every_worker, monkeypatch, tls):
-    port, earlier = free_port(), built(VERSION_0_10_0)
+def test_upgrade_from_the_previous_release_with_16_workers(new_node, real_agent, service, endpoint, host, at_every_worker, monkeypatch, tls):
+    port, earlier = free_port(), built(PREVIOUS)
     with monkeypatch.context() as patch:
         patch.setattr(programs, "BIN", earlier)
         node = new_node(workers=16, tls=tls, config=ports(entry(port, endpoint_id="db")), arguments=["--proxy.access-log.disable"])

@@ -14,7 +14,7 @@ from peer.http1 import wait_until
 from programs import BIN
 from support.damage import LOST, PrivateFleet, name_of
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import VERSION_0_8_0, VERSION_0_10_0, built
+from support.releases import PREVIOUS, VERSION_0_8_0, built
 
 MARK = "records.guarded"
 GUARDED, CLOSED, NO_AGENT = 401, 403, 502
@@ -176,7 +176,7 @@ def test_damage_that_keeps_the_size_is_repaired_before_the_program_ends(site, wa
 
 @pytest.mark.soak
 def test_a_node_that_lost_its_rules_stays_closed_after_a_rollback(site):
-    node, old = site.node, built(VERSION_0_10_0)
+    node, old = site.node, built(PREVIOUS)
     site.restart("records", "zeroed")
     site.add_rule()
     assert node.run("upgrade", "--binary", old / "piko").returncode == 0
@@ -188,7 +188,7 @@ def test_a_node_that_lost_its_rules_stays_closed_after_a_rollback(site):
 
 @pytest.mark.soak
 def test_a_peer_of_the_previous_release_supplies_the_rules(site):
-    assert site.cluster.join().run("upgrade", "--binary", built(VERSION_0_10_0) / "piko").returncode == 0
+    assert site.cluster.join().run("upgrade", "--binary", built(PREVIOUS) / "piko").returncode == 0
     site.restart("records", "zeroed")
     site.node.wait_status("other", NO_AGENT)
     assert site.node.get("pump-a").status == GUARDED

@@ -163,8 +163,8 @@ def test_an_unreadable_file_is_written_again_before_the_program_ends(site, way):
 
 
 @pytest.mark.soak
-def test_version_0_10_0_reads_the_mark_of_a_suspension(site):
-    first, _, old = site.node, site.cluster.join(), releases.built(releases.VERSION_0_10_0)
+def test_the_previous_release_reads_the_mark_of_a_suspension(site):
+    first, _, old = site.node, site.cluster.join(), releases.built(releases.PREVIOUS)
     first.invite("sam")
 
     def suspend_and_roll_back():

@@ -22,7 +22,7 @@ from support.overload import (  # noqa: F401
 )
 from support.own_faults import frozen, wait_route, worker_with_the_agent
 from support.ports import free_port
-from support.releases import VERSION_0_10_0, built
+from support.releases import PREVIOUS, built
 from support.reload import command, wait_for_generations
 from support.services import demo  # noqa: F401
 from support.tcp_ports import entry, ports
@@ -323,8 +323,8 @@ def test_a_reload_and_an_upgrade_with_a_backlog_fail_no_request(start, share, tl
 
 @pytest.mark.soak
 @pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])
-def test_workers_of_0_10_0_hand_over_a_backlog(start, share, tls, stack):
-    earlier = built(VERSION_0_10_0)
+def test_workers_of_the_previous_release_hand_over_a_backlog(start, share, tls, stack):
+    earlier = built(PREVIOUS)
     node = start(tls=tls, workers=2, command=lambda _, *words: [earlier / "piko", *words])
     share(node, BUSY)
     change_with_backlog(stack, node, "upgrade", "--binary", BIN / "piko")

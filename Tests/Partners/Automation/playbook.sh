@@ -189,30 +189,30 @@ repair() {
     check_stranger
 }
 
-# Packages of 0.10.0, in $work/earlier/packages.
+# Packages of 0.11.0, in $work/earlier/packages.
 build_earlier_packages() {
     local python=(env PYTHONPATH=Tests/SystemTests "$tools/bin/python" -B) commit programs
-    commit=$("${python[@]}" -c 'from support import releases; print(releases.VERSION_0_10_0)')
+    commit=$("${python[@]}" -c 'from support import releases; print(releases.PREVIOUS)')
     programs=$("${python[@]}" -m support.releases "$commit")
     add_runtime "$programs"
     mkdir "$work/earlier"
     git archive "$commit" | tar -x -C "$work/earlier"
-    check 'the packages of 0.10.0 are built' \
-        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version 0.10.0-1
+    check 'the packages of 0.11.0 are built' \
+        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version 0.11.0-1
 }
 
 # As the guides for a cluster and a fleet did it.
 build_earlier_cluster() {
     local n
     for n in 1 2 3 9; do cp "$work"/earlier/packages/piko-{server,agent}_* "${disk[$n]}/root"; done
-    for n in 1 2 3; do check "node $n has 0.10.0" on "$n" sh -c 'dpkg --install /root/*.deb'; done
+    for n in 1 2 3; do check "node $n has 0.11.0" on "$n" sh -c 'dpkg --install /root/*.deb'; done
     check 'the first serves' on 1 piko server setup --domain "$domain" "${flags[@]}"
     for n in 2 3; do check "node $n joins" on "$n" sh -c "$(on 1 piko server invite-node 2>/dev/null) ${flags[*]}"; done
     check 'it has a rule' on 1 piko rules add 'pump-*' --require-token --without-tenant
     cp "$folder/fleet.key" "${disk[1]}/root"
     check 'and a fleet' on 1 piko server apply - <<<'fleet: {key_file: [/root/fleet.key]}'
     edit 's/^      fleet:/&\n        key_file: null/'
-    check 'the device has 0.10.0' on 9 sh -c 'dpkg --install /root/piko-agent_*.deb'
+    check 'the device has 0.11.0' on 9 sh -c 'dpkg --install /root/piko-agent_*.deb'
     on 1 piko fleet key --prefix pump | on 9 install -g piko-agent -m 0640 /dev/stdin /etc/piko/enrol.token
     printf '%s\n' "connect: {url: 'https://$domain'}" 'enrol: {token_file: /etc/piko/enrol.token}' 'state_dir: /var/lib/piko-agent' \
         'listeners: [{endpoint_id: "{device}", addr: 3000}]' >"${disk[9]}/etc/piko/agent.yaml"
@@ -245,21 +245,8 @@ check_load() {
 
 # is_upgraded N: whether the node runs the program of this build's package.
 is_upgraded() {
-    on "$1" dpkg-query --show piko-server | grep -qvF 0.10.0-1 &&
+    on "$1" dpkg-query --show piko-server | grep -qvF 0.11.0-1 &&
         on "$1" sh -c '[ "/proc/$(systemctl show --property MainPID --value piko-server)/exe" -ef /usr/lib/piko/piko-supervisor ]'
-}
-
-# The agents of 0.10.0 give no verdict on a reload.
-run_earlier_release() {
-    local earlier=(--extra-vars "piko_release=$work/earlier/packages" --limit "gateway-1.example.com,pump-1.example.com")
-    cp "$folder/inventory.yaml" "$work/inventory.yaml"
-    check 'a run with the release folder of 0.10.0' play "${earlier[@]}"
-    cp "${disk[9]}/etc/piko/agent.yaml" "$work/agent.yaml"
-    on 9 sh -c 'umask 077; piko-agent agent password ada >/root/visitors.txt 2>/dev/null'
-    edit 's|addr: 3000|&, basic_auth_file: /root/visitors.txt|'
-    refused 'it fails if that agent refuses its file' visitors.txt play "${earlier[@]}"
-    check 'the former file is back' cmp "${disk[9]}/etc/piko/agent.yaml" "$work/agent.yaml"
-    cp "$work/inventory.yaml" "$folder/inventory.yaml"
 }
 
 versions() { on 1 piko nodes list --output csv | tail -n +2 | cut -d, -f2,6 | sort | sed 's/.*,//; s/+.*//' | xargs; }
@@ -271,16 +258,15 @@ upgrade() {
     build_earlier_packages
     prepare_playbook "$work/earlier/operations/ansible/inventory.yaml"
     build_earlier_cluster
-    run_earlier_release
     before=$(processes 1 2 3 9)
     start_load 1 2 3
 
     cp -p "${disk[2]}/etc/piko/server.yaml" "$work/server.yaml"
     echo 'mistyped: true' >>"${disk[2]}/etc/piko/server.yaml"
     refused 'the run stops at a node that refuses the upgrade, and says why' mistyped play
-    eventually 'only the first node has the new version' has_versions "$version" 0.10.0 0.10.0
+    eventually 'only the first node has the new version' has_versions "$version" 0.11.0 0.11.0
     check 'it runs the new program' is_upgraded 1
-    check 'the later machines are untouched' test "$(for n in 3 9; do on "$n" dpkg-query --show piko-agent; done | grep -cF 0.10.0-1)" = 2
+    check 'the later machines are untouched' test "$(for n in 3 9; do on "$n" dpkg-query --show piko-agent; done | grep -cF 0.11.0-1)" = 2
 
     cp -p "$work/server.yaml" "${disk[2]}/etc/piko/server.yaml"
     add_setting 'proxy: {timeout: 77s}'

@@ -22,7 +22,7 @@ from report import bad, finish, say, step  # noqa: E402
 # The parts that upgrade, each with its image's tag and the commit that it starts from.
 EARLIER = {"updates": ("earlier", "21491d6e01c735d135744802f19a265aefe32035"),
            "former": ("former", "942bf17a2baa9102205fa5f86a1360dc12645599"),
-           "released": ("released", "1c12ba1b7e29531d7852499cbedeb06bddc3634e")}
+           "released": ("released", "608c2cf74014c56f91f613d554b42d1504402eb4")}
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
     server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,

@@ -245,7 +245,7 @@ def machine(cluster):
 
 
 def released(cluster):
-    """The chart and the image of version 0.10.0, installed as its guide says."""
+    """The chart and the image of version 0.11.0, installed as its guide says."""
     with Users(cluster) as users:
         outside.new_namespace(cluster)
         release("install", f"{AUTOMATIC} --set image.tag=released", chart="released/operations/helm/piko")
@@ -253,7 +253,7 @@ def released(cluster):
         settle(cluster)
         users.arrive()
         users.check_pods("before the upgrade")
-        change_gracefully(cluster, "the upgrade from 0.10.0", AUTOMATIC)
+        change_gracefully(cluster, "the upgrade from 0.11.0", AUTOMATIC)
         users.check_pods("after the upgrade")
     outside.delete_namespace(cluster)
 

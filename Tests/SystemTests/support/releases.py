@@ -25,7 +25,8 @@ VERSION_0_7_0 = "95120c977ce560ef2593bacdd016bd7e4cae240b"
 VERSION_0_8_0 = "a25e9129798d16ce95934ad0f29811a0f5906a76"
 VERSION_0_9_0 = "fe01b03c834be59e8546d4ea7ccc0950bf96bb76"
 VERSION_0_10_0 = "1c12ba1b7e29531d7852499cbedeb06bddc3634e"
-SINCE_0_5_0 = [VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0, VERSION_0_10_0]
+PREVIOUS = "608c2cf74014c56f91f613d554b42d1504402eb4"  # 0.11.0
+SINCE_0_5_0 = [VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0, VERSION_0_10_0, PREVIOUS]
 RELEASES = [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0, *SINCE_0_5_0]
 
 
@@ -53,8 +54,8 @@ def is_release(programs, commit):
 
 
 def upgrade_path(earlier):
-    """The builds that a node of that release runs in turn. Releases before 0.10.0 have no way back."""
-    return [BIN, earlier, BIN] if is_release(earlier, VERSION_0_10_0) else [BIN]
+    """The builds that a node of that release runs in turn. Only the previous release has a way back."""
+    return [BIN, earlier, BIN] if is_release(earlier, PREVIOUS) else [BIN]
 
 
 def build(commit, folder):
