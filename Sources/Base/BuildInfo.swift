@@ -4,5 +4,5 @@
 /// The identity of this build.
 public enum BuildInfo {
     /// The version that `--version` prints and that the programs exchange when they meet.
-    public static let version = "0.11.0"
+    public static let version = "0.12.0"
 }

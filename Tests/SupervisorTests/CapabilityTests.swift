@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct CapabilityTests {
     @Test func releasedMarksKeepTheirPlaces() {
-        #expect(Release.markedVersion == BuildInfo.version + "+sessions+unattended+disks+hosting+access+members+records+claims")
+        #expect(Release.markedVersion == BuildInfo.version + "+r12+sessions+unattended+disks+hosting+access+members+records+claims")
     }
 
     @Test func aNodeSupportsWhatItsReleaseHad() {
@@ -18,9 +18,9 @@ import Testing
             ("0.4.0+records+claims", [.claims, .records]),
             ("0.5.0+members+records+claims", [.claims, .records, .members]),
             ("0.6.0+access+members+records+claims", [.claims, .records, .members, .access, .events]),
-            ("0.8.0+hosting+access+members+records+claims", Capability.allCases.filter { ![.v9, .v10, .v11].contains($0.release) }),
-            ("0.9.0+disks+hosting+access+members+records+claims", Capability.allCases.filter { ![.v10, .v11].contains($0.release) }),
-            ("0.10.0+unattended+disks+hosting+access+members+records+claims", Capability.allCases.filter { $0.release != .v11 }),
+            ("0.8.0+hosting+access+members+records+claims", Capability.allCases.filter { ![.v9, .v10, .v11, .v12].contains($0.release) }),
+            ("0.9.0+disks+hosting+access+members+records+claims", Capability.allCases.filter { ![.v10, .v11, .v12].contains($0.release) }),
+            ("0.10.0+unattended+disks+hosting+access+members+records+claims", Capability.allCases.filter { ![.v11, .v12].contains($0.release) }),
             (Release.markedVersion, Capability.allCases),
             ("", Capability.allCases),
         ]

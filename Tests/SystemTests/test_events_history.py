@@ -250,7 +250,7 @@ def test_beside_version_0_5_0(gateway, monkeypatch):
     assert done.returncode == 1 and "events" in done.stderr, done
     assert gateway.apply().returncode == 0
     done = piko(*rollback)
-    assert done.returncode == 1 and "can go back only to 0.10.0" in done.stderr, done
+    assert done.returncode == 1 and "can go back only to 0.11.0" in done.stderr, done
 
 
 @pytest.mark.soak

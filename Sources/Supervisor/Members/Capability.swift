@@ -32,6 +32,8 @@ enum Capability: CaseIterable {
     case recordLevels
     /// The key `affinity` of a rule, and gossip's notes about the listeners of such endpoints.
     case affinity
+    /// Keeps private tenants off an SNI port without `tenants`, and lets no entry without a guard lift a later guard.
+    case safeDefaults
 
     /// The first release that has it.
     var release: Release {
@@ -43,6 +45,7 @@ enum Capability: CaseIterable {
         case .eventOptions, .tokenList, .adminHost: .v7
         case .lostSettings, .automaticWaits: .v10
         case .recordLevels, .affinity: .v11
+        case .safeDefaults: .v12
         }
     }
 
@@ -71,7 +74,7 @@ enum Capability: CaseIterable {
 
 /// A release that added capabilities: `v3` is 0.3.0. Its words are on the wire, and never change.
 enum Release: CaseIterable {
-    case v3, v4, v5, v6, v7, v9, v10, v11
+    case v3, v4, v5, v6, v7, v9, v10, v11, v12
 
     /// Follows a "+" in a node's version. A note would not do, because notes outlast a rollback.
     var mark: String {
@@ -84,6 +87,7 @@ enum Release: CaseIterable {
         case .v9: "disks"
         case .v10: "unattended"
         case .v11: "sessions"
+        case .v12: "r12"
         }
     }
 
@@ -143,5 +147,5 @@ struct TrialReport {
     func supports(_ capability: Capability) -> Bool { json[capability.release.flag] == .bool(true) }
 
     /// Whether the program is older than the previous release.
-    var isTooOld: Bool { !supports(.lostSettings) }
+    var isTooOld: Bool { !supports(.affinity) }
 }

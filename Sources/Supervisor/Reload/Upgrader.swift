@@ -64,7 +64,7 @@ final class Upgrader {
                     upgradeFailed(error.description, reply)
                 case .success(let report) where TrialReport(json: report).isTooOld:
                     let version = report["version"]?.string ?? "?"
-                    upgradeFailed("version \(version) is too old; a node can go back only to 0.10.0 (docs/upgrading.md)", reply)
+                    upgradeFailed("version \(version) is too old; a node can go back only to 0.11.0 (docs/upgrading.md)", reply)
                 case .success(let report):
                     if let reason = features.compactMap({ $0.objection(toProgram: report) }).first { return upgradeFailed(reason, reply) }
                     handOver(to: supervisor, worker: worker, report: report, reply)
