@@ -45,6 +45,12 @@ public struct RecordMap: Sendable {
     /// How many records of the kind have a value.
     public func count(of kind: RecordKind) -> Int { counts[kind] ?? 0 }
 
+    /// Whether the map has this record, or a later state of it.
+    public func includes(_ record: Record) -> Bool {
+        guard let own = self[record.key] else { return false }
+        return own.merged(with: record) == own
+    }
+
     /// Every record, also the deleted ones.
     public var all: [Record] { kinds.values.flatMap { $0.values.map(\.record) } }
 

@@ -63,6 +63,7 @@ def replace(machine):
 def restore(machine):
     before = machine.state()
     machine.type(block("server backup"))
+    machine.type("cp piko-*.backup piko.backup")
     machine.type("docker compose down --volumes --timeout 30")
     with machine.running(block("docker compose run"), until="server ready"):
         machine.type(block("--remove-orphans"))

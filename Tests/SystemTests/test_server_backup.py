@@ -2,6 +2,7 @@
 # ruff: noqa: F811
 
 import concurrent.futures
+import hashlib
 import json
 import shutil
 import subprocess
@@ -18,6 +19,7 @@ from support.domain import piko, succeeds
 from support.joined import DOMAIN, joined  # noqa: F401
 from support.load import Load
 from support.ports import free_port
+from support.releases import PREVIOUS, built
 from support.terminal import Terminal
 from support.tokens import bearer, token
 
@@ -185,6 +187,66 @@ def test_a_lost_cluster_grows_again_from_the_backup_of_a_joined_node(joined, tmp
     assert admits(third, "ada", ada)
     fourth = cluster.join()
     assert admits(fourth, "ada", ada) and admits(fourth, "bob", third.invite("bob")) and fourth.get("tool").status == 403
+
+
+@pytest.mark.parametrize("change", ["new user", "revocation", "changed rule", "changed setting"])
+def test_a_server_restored_from_an_older_backup_leaves_the_newer_one_alone(joined, tmp_path, change):
+    cluster = joined(1)
+    (node,) = cluster.nodes
+    node.invite_node()
+    succeeds("users", "invite", "eve", *node.control)
+    succeeds("rules", "set", "wiki", "--allow-ip", "192.0.2.0/24", *node.control)
+    assert node.apply({"proxy": {"timeout": "40s"}}).returncode == 0
+    monday = back_up(node, tmp_path / "monday")
+    (tmp_path / "settings").write_text("proxy: {timeout: 50s}")
+    changes = {
+        "new user": ["users", "invite", "ada"],
+        "revocation": ["users", "revoke", "eve"],
+        "changed rule": ["rules", "set", "wiki", "--allow-ip", "192.0.2.1"],
+        "changed setting": ["server", "apply", tmp_path / "settings"],
+    }
+    succeeds(*changes[change], *node.control)
+    friday = back_up(node, tmp_path / "friday")
+    saved = friday.read_bytes()
+    node.server.kill()
+
+    node = restored(cluster, monday)
+    done = node.run("backup", friday)
+    assert done.returncode == 1 and "has changes that this server lacks" in done.stderr and friday.read_bytes() == saved, done
+    assert node.run("backup", monday).returncode == 0
+    node.server.kill()
+    node = restored(cluster, friday)
+    assert [node.run("backup", file).returncode for file in (friday, monday)] == [0, 0]
+
+
+@pytest.mark.parametrize("release", [None, pytest.param(PREVIOUS, marks=pytest.mark.soak)])
+def test_either_node_replaces_the_same_file(joined, tmp_path, monkeypatch, release):
+    with monkeypatch.context() as patch:
+        if release:
+            patch.setattr("support.joined.BIN", built(release))
+        cluster = joined(2)
+    first, second = cluster.nodes
+    if release:
+        succeeds("server", "upgrade", "--binary", BIN / "piko", *second.control)
+    file = tmp_path / "piko.backup"
+    changes = ["users", "invite", "eve"], ["tenants", "put", "acme"], ["tenants", "token", "acme"], ["users", "revoke", "eve"]
+    for number, change in enumerate(changes):
+        succeeds(*change, *cluster.nodes[number % 2].control)
+        for node in first, second, first:
+            back_up(node, file)
+
+
+def test_a_backup_of_a_newer_version_stays_and_a_damaged_one_goes(joined, tmp_path):
+    (node,) = joined(1).nodes
+    node.invite_node()
+    file = back_up(node, tmp_path / "piko.backup")
+    body = file.read_bytes()[:-32].replace(b"piko backup 1", b"piko backup 2", 1)
+    newer = body + hashlib.sha256(body).digest()
+    file.write_bytes(newer)
+    done = node.run("backup", file)
+    assert done.returncode == 1 and "newer version" in done.stderr and file.read_bytes() == newer, done
+    file.write_bytes(newer[:-1])
+    assert back_up(node, file).read_bytes().startswith(b"piko backup 1")
 
 
 def test_a_backup_goes_through_a_pipe_but_not_to_a_terminal(joined, tmp_path):

@@ -16,7 +16,7 @@ GUARD = {"match": "ada-wiki", "access": {"allow": ["192.0.2.0/24"]}}
 
 
 @pytest.mark.parametrize("kind", ["user", "tenant", "rule", "applied rule", "revocation"])
-def test_an_empty_server_replaces_no_backup_with_contents(machines, kind):
+def test_an_emptied_server_with_one_new_rule_replaces_no_backup_with_contents(machines, kind):
     node = machines["a"].start(None, join="a").wait_ready()
     backup, settings = machines.folder / "piko.backup", machines.folder / "shared.yaml"
     settings.write_text(json.dumps({"endpoints": [GUARD]}))
@@ -36,8 +36,9 @@ def test_an_empty_server_replaces_no_backup_with_contents(machines, kind):
     good = backup.read_bytes()
 
     node.lose_disk()
-    done = node.start(None, join="a").wait_ready().run("server", "backup", backup)
-    assert done.returncode == 1 and "has never had any" in done.stderr, done
+    node.start(None, join="a").wait_ready().succeeds("rules", "add", "wiki", "--require-token")
+    done = node.run("server", "backup", backup)
+    assert done.returncode == 1 and "has changes that this server lacks" in done.stderr, done
     assert backup.read_bytes() == good
     node.succeeds("server", "backup", machines.folder / "other.backup")
 

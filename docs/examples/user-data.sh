@@ -31,9 +31,10 @@ done
 SCRIPT
 chmod 700 /usr/local/sbin/piko-remove-gone
 
+# The backup starts from the stored file, so that a node with an older state refuses to replace it.
 # Without a mail server, cron would discard their errors.
 cat >/etc/cron.d/piko <<'CRON'
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
 */5 * * * * root systemd-cat -t piko-remove-gone piko-remove-gone
-*/5 * * * * root systemd-cat -t piko-backup sh -c 'piko server backup /root/piko.backup && store piko.backup </root/piko.backup'
+*/5 * * * * root systemd-cat -t piko-backup sh -c 'umask 077; cd /root && fetch piko.backup >piko.backup && piko server backup piko.backup && store piko.backup <piko.backup'
 CRON

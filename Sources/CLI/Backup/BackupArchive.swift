@@ -6,8 +6,6 @@
 
 import PikoBase
 import PikoCrypto
-import PikoOwners
-import PikoRecords
 
 /// Files by their relative paths, and where they came from.
 struct BackupArchive: Equatable {
@@ -54,14 +52,6 @@ struct BackupArchive: Equatable {
     func isOfAnother(cluster: String, domain: String) -> Bool {
         let (ours, theirs) = self.cluster.isEmpty || cluster.isEmpty ? (self.domain, domain) : (self.cluster, cluster)
         return !ours.isEmpty && !theirs.isEmpty && ours != theirs
-    }
-
-    /// Whether the server has ever had a user, a tenant, a rule or a revocation. A removed one leaves a record too.
-    var hasHadOwnersOrRules: Bool {
-        guard let bytes = files["state/\(RecordFile.name)"], let file = try? RecordFile(reading: bytes) else { return false }
-        let kinds: Set<RecordKind> = [.user, StoredOwners.tenantKind, .rule, .revocation]
-        let appliedRules = RecordKey(.settingsField, "\(RecordKey.sharedSettings.name) endpoints")
-        return file.map.all.contains { kinds.contains($0.key.kind) || $0.key == appliedRules }
     }
 
     var bytes: [UInt8] {

@@ -18,7 +18,7 @@ enum BackupCommand {
         name: "backup", summary: "Save a running server's users, keys, certificates and settings in one file.",
         details: """
             Run it on any node, as root or as the server's user. Only root can include ssh users. The file holds all keys of the \
-            cluster, so keep it private. It replaces an earlier backup of the same cluster, but no other file.
+            cluster, so keep it private. It replaces an earlier backup only if the server has all changes in that file.
             """,
         command: .serverBackup, arguments: [ArgumentSpec(name: "FILE", help: "The file to write, or - for standard output.")],
         flags: ServerCommands.controlFlags,
@@ -68,20 +68,11 @@ enum BackupCommand {
 
     private static func write(_ archive: BackupArchive, to path: String) throws(CommandFailure) -> Int {
         if path != "-", !FileAccess.isMissing(path) {
-            guard let old = try? FileContents.readFile(path, bytesMax: BackupArchive.bytesMax),
-                old.isEmpty || old.starts(with: BackupArchive.mark)
-            else { throw CommandFailure("piko: \(path) exists and is not a backup; choose another name") }
-            let earlier = try? BackupArchive(reading: old)
-            if earlier?.isOfAnother(cluster: archive.cluster, domain: archive.domain) == true {
-                throw CommandFailure(
-                    "piko: \(path) is the backup of another cluster, or of one with other keys; move it away, or choose another name")
+            guard let old = try? FileContents.readFile(path, bytesMax: BackupArchive.bytesMax) else {
+                throw CommandFailure("piko: \(path) exists and can't be read as a backup; choose another name")
             }
-            if earlier?.hasHadOwnersOrRules == true, !archive.hasHadOwnersOrRules {
-                throw CommandFailure(
-                    """
-                    piko: \(path) has users, tenants, rules or revocations, but this server has never had any; if it has lost its \
-                    state, restore that file; otherwise move the file away, or choose another name
-                    """)
+            if let objection = BackupReplacement.objection(to: archive, replacing: old) {
+                throw CommandFailure("piko: \(path) \(objection)")
             }
         }
         let bytes = archive.bytes

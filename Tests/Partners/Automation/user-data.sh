@@ -126,7 +126,7 @@ failing_backups() {
     install /dev/stdin "${disk[$1]}/usr/local/bin/store" <<<$'#!/bin/sh\necho upload refused >&2; exit 1'
     refused 'the bucket refuses a backup' '' on "$1" env PATH=/usr/local/bin:/usr/bin sh -c "$job"
     eventually 'the journal says so' logged "$1" 'upload refused'
-    on "$1" sh -c 'echo text >/root/piko.backup'
+    install /dev/stdin "${disk[$1]}/usr/local/bin/fetch" <<<$'#!/bin/sh\necho text'
     refused 'the backup itself fails' '' on "$1" env PATH=/usr/local/bin:/usr/bin sh -c "$job"
     eventually 'the journal says so too' logged "$1" 'is not a backup'
 }
