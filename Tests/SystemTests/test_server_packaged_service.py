@@ -31,6 +31,20 @@ def test_a_repeated_setup_finishes_the_job_and_then_changes_nothing(packaged):
     assert machine.json("server", "info")["pid"] == pid, "a bad flag never stops a working server"
 
 
+def test_a_dry_run_says_whether_the_service_would_restart(packaged):
+    machine = packaged()
+    original = machine.config.read_text()
+    assert machine.json(*SETUP, "--dry-run")["changed"]
+    assert machine.config.read_text() == original
+
+    machine.json(*SETUP)
+    written, pid = machine.config.read_text(), machine.pid
+    assert not machine.json(*SETUP, "--dry-run")["changed"]
+    assert machine.json(*SETUP, "--dry-run", "--proxy.timeout", "5m")["changed"]
+    assert machine.run("piko", *SETUP, "--dry-run", "--proxy.tls.key", "/missing").returncode == 1
+    assert (machine.config.read_text(), machine.json("server", "info")["pid"]) == (written, pid)
+
+
 def test_setup_ignores_signals_while_it_restarts_the_service(packaged):
     machine = packaged()
     for number, step, delay in (signal.SIGINT, "daemon-reload", "2s"), (signal.SIGHUP, "restart", "3s"):

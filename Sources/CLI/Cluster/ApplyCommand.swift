@@ -73,7 +73,7 @@ enum ApplyCommand {
         }
     }
 
-    private static func isSet(_ flag: String, _ invocation: Invocation) throws(CommandFailure) -> Bool {
+    static func isSet(_ flag: String, _ invocation: Invocation) throws(CommandFailure) -> Bool {
         do throws(SettingError) {
             return try Bool(settingText: ClusterCommands.value(flag, invocation) ?? "false")
         } catch {

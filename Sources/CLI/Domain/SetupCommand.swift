@@ -8,6 +8,9 @@ internal import PikoServerSettings
 
 /// Configures the service, and waits until users can reach it.
 enum SetupCommand {
+    static let dryRun = FlagSpec(
+        name: "dry-run", placeholder: "BOOL", isTruth: true, help: "Only check the flags, and say whether the service would restart.")
+
     /// Whether `piko server --domain` means the packaged service. That service runs from the installation on and holds the ports
     /// that a second server would need. Once someone has configured it, only `piko server setup` changes it.
     static func isMeant(by invocation: Invocation) -> Bool {
@@ -21,6 +24,7 @@ enum SetupCommand {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: [:])
         try ServerCheck.checkFiles(config)
         try DomainReadiness.checkNameServer(config)
+        if try ApplyCommand.isSet(dryRun.name, invocation) { return try preview(invocation) }
         var service = config
         service.server.controlSocket = ControlSocketPath.system
         let output = ChangeOutput(invocation)
@@ -45,6 +49,15 @@ enum SetupCommand {
             lines = "Set up your reverse proxy and its certificate (docs/gateways.md). Then invite a user:\n  piko users invite NAME\n"
         }
         return output.result(lines, changed: isChanged, JSONValue(fields: ["missing": JSONValue(strings: missing)]))
+    }
+
+    private static func preview(_ invocation: Invocation) throws(CommandFailure) -> String {
+        let wouldRestart = try !PackagedService.runs(invocation)
+        let lines =
+            wouldRestart
+            ? "This would write the flags to the service's file, and restart it. Nothing has changed.\n"
+            : "The service already runs with these settings.\n"
+        return ChangeOutput(invocation).result(lines, changed: wouldRestart, JSONValue(fields: ["missing": JSONValue(strings: [])]))
     }
 
     /// A retry is an audit event, so it is not asked for without a reason.

@@ -115,6 +115,16 @@ build() {
     check 'it has written no event of a change' diff <(echo "$events") <(changed_events)
     check 'nothing has restarted, and there is no new credential' same_state
 
+    cp "$folder/inventory.yaml" "$work/inventory.yaml"
+    edit 's/^    piko_server_users:/&\n    unused:/'
+    check '--check with an empty list of users' play --check
+    changed_only
+    edit 's/piko_server_flags: \[/&--proxy.timeout=77s, /'
+    check '--check with another flag' play --check
+    changed_only gateway-1 gateway-2 gateway-3
+    check 'it restarts nothing' same_state
+    cp "$work/inventory.yaml" "$folder/inventory.yaml"
+
     # A customer's agent shares a machine with a node.
     on 1 piko tenants token acme >"$folder/acme.token" 2>/dev/null
     state >"$work/state"

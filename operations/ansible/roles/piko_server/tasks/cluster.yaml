@@ -53,7 +53,7 @@
   vars:
     piko_server_command: tenants put {{ item | quote }}
     piko_server_file: "{{ piko_server_tenants[item] or {} }}"
-  loop: "{{ piko_server_tenants | list }}"
+  loop: "{{ (piko_server_tenants or {}) | list }}"
 
 - name: Make the folder for invites
   ansible.builtin.file:
@@ -63,14 +63,14 @@
   delegate_to: localhost
   become: false
   changed_when: false
-  when: piko_server_users | length > 0
+  when: (piko_server_users or {}) | length > 0
 
 - name: Put the users
   ansible.builtin.include_tasks: put.yaml
   vars:
     piko_server_command: users put {{ item | quote }}
     piko_server_options: "{{ piko_server_users[item] }}"
-  loop: "{{ piko_server_users | list }}"
+  loop: "{{ (piko_server_users or {}) | list }}"
 
 - name: List the nodes
   ansible.builtin.command: piko nodes list --json

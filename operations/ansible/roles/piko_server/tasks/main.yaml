@@ -34,4 +34,4 @@
       ansible.builtin.include_tasks: cluster.yaml
       when:
         - inventory_hostname == piko_server_order[0]
-        - not ansible_check_mode or (piko_server_is_member and not piko_agent_newer.stdout and piko_server_service is not changed)
+        - not ansible_check_mode or piko_server_can_preview

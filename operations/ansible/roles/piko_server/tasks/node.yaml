@@ -20,6 +20,15 @@
   changed_when: true
   when: ansible_check_mode and not piko_server_is_member
 
+# The dry run needs a running node that has the release. Otherwise the tasks above report a change.
+- name: Ask whether the flags would restart the node
+  ansible.builtin.command:
+    argv: "{{ piko_server_setup_command + ['--dry-run'] }}"
+  check_mode: false
+  when: ansible_check_mode and piko_server_flags is not none and piko_server_can_preview
+  register: piko_server_preview
+  changed_when: piko_server_preview.rc == 0 and (piko_server_preview.stdout | from_json).changed
+
 - name: Run the node
   when: not ansible_check_mode
   block:
@@ -38,7 +47,7 @@
 
     - name: Set up the node
       ansible.builtin.command:
-        argv: "{{ ['piko', 'server', 'setup', '--json', '--domain', piko_domain] + (piko_server_flags or []) }}"
+        argv: "{{ piko_server_setup_command }}"
       when: piko_server_flags is not none or inventory_hostname in piko_server_founders
       register: piko_server_setup
       changed_when: piko_server_setup.rc == 0 and (piko_server_setup.stdout | from_json).changed

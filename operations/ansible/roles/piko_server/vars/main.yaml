@@ -18,6 +18,9 @@ piko_server_order: >-
   {{ piko_server_in_play | select('in', piko_server_members) | list + piko_server_in_play | reject('in', piko_server_members) | list }}
 piko_server_founders: "{{ [] if piko_server_members else piko_server_order[:1] }}"
 
+piko_server_can_preview: "{{ piko_server_is_member and not piko_agent_newer.stdout and piko_server_service is not changed }}"
+piko_server_setup_command: "{{ ['piko', 'server', 'setup', '--json', '--domain', piko_domain] + (piko_server_flags or []) }}"
+
 piko_server_settings_without_fleet: "{{ piko_server_settings | dict2items | rejectattr('key', 'eq', 'fleet') | items2dict }}"
 
 # piko rules set keeps this flag's former value unless it gets one.
