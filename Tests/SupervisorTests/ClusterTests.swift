@@ -201,6 +201,7 @@ private func addresses(_ texts: [String]) -> [SocketAddress] {
 
 /// Remembers what came, and answers requests with the same bytes backwards.
 private final class PortOwner: GossipPortOwner {
+    func hears(_ sender: SocketAddress) -> Bool { true }
     var port: GossipPort?
     var packets: [[UInt8]] = []
     var requests: [[UInt8]] = []

@@ -42,6 +42,7 @@ final class Cluster {
     private let calls: NodeCalls
     private let records: RecordStore
     let digests = RecordDigests()
+    var publicGossip = PublicGossip()
     private(set) lazy var callBack = CallBack(loop)
     /// What the node tells the others before it leaves, in this order.
     var farewells: [(_ done: @escaping () -> Void) -> Void] = []
@@ -207,6 +208,7 @@ final class Cluster {
             log.warn(
                 .gossip, "no cluster.gossip.secret_keys: anyone who reaches the gossip port can join this cluster and receive its requests"
             ) {
+                if config.ignoresPublicGossip { $0.field("except", "public addresses") }
                 $0.field("gossip_addr", port.address.description)
                 $0.field("hint", "set cluster.gossip.secret_keys; for a single server, set cluster.gossip.bind_addr to 127.0.0.1:8003")
             }
@@ -578,6 +580,10 @@ final class Cluster {
 private final class PortRelay: GossipPortOwner {
     weak var cluster: Cluster?
 
+    func hears(_ sender: SocketAddress) -> Bool {
+        guard let cluster else { return false }
+        return cluster.publicGossip.admits(sender, cluster.owner.setup.config, at: cluster.loop.now, log: cluster.log)
+    }
     func packetArrived(_ bytes: [UInt8], from: GossipAddress) {
         if cluster?.callBack.take(bytes) == false { cluster?.receive(bytes, from: from) }
     }

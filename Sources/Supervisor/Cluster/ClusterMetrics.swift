@@ -28,6 +28,7 @@ struct ClusterMetrics {
         metrics.value(cluster.packetsTooLong + exchanges.tooLong, [("reason", "too_long")])
         metrics.value(exchanges.late, [("reason", "late")])
         metrics.value(exchanges.givenUp, [("reason", "crowded")])
+        metrics.value(cluster.publicGossip.ignored, [("reason", "public")])
         metrics.family("piko_gossip_refused_total", .counter, "Gossip refused because of a limit, by kind.")
         for (kind, counter) in Self.refusedCounters { metrics.value(counts[counter], [("kind", kind)]) }
         metrics.counter("piko_gossip_packets_unsent_total", "Packets that the kernel had no room for.", cluster.packetsNotSent)

@@ -57,7 +57,8 @@ final class GossipExchanges {
 
     /// Takes a connection that came.
     func accept(_ descriptor: consuming OwnedDescriptor) {
-        guard let peer = SocketAddress.peer(of: descriptor.raw), let stream = try? Stream(loop, adopting: descriptor) else { return }
+        guard let peer = SocketAddress.peer(of: descriptor.raw), owner.hears(peer) else { return }
+        guard let stream = try? Stream(loop, adopting: descriptor) else { return }
         makeRoom(for: peer.host)
         counters.accepted += 1
         let number = nextStream

@@ -63,6 +63,8 @@ struct GossipSockets: ~Copyable {
 
 /// Who is told of what comes to the gossip port.
 protocol GossipPortOwner: AnyObject {
+    /// Whether a packet or a connection from that address is read at all.
+    func hears(_ sender: SocketAddress) -> Bool
     func packetArrived(_ bytes: [UInt8], from: GossipAddress)
     func packetTooLong()
     func requestArrived(_ bytes: [UInt8], from: GossipAddress, stream: UInt64)
@@ -128,6 +130,7 @@ private final class PacketReceiver: DatagramDelegate {
     init(_ owner: any GossipPortOwner) { self.owner = owner }
 
     override func datagram(_ socket: DatagramSocket, bytes: Span<UInt8>, from: SocketAddress) {
+        guard owner.hears(from) else { return }
         owner.packetArrived([UInt8](copying: bytes), from: GossipAddress(from.description))
     }
 

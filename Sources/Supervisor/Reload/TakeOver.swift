@@ -104,9 +104,10 @@ private final class Rehearsal: WorkerLinkOwner {
         try checkRunningSettings(state, next: config, log: log)
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         if state.cluster != nil {
-            _ = try GossipMachine(
+            let machine = try GossipMachine(
                 snapshot: try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: GossipConfiguration(config),
                 seed: 1, now: SystemClock.now)
+            try PublicGossip.checkMembers(machine.nodes(now: SystemClock.now).dropFirst().map(\.node), config)
         }
         let loop = try NodeStart.makeLoop(config)
         SignalSource.ignorePipeSignal()

@@ -58,10 +58,14 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         let target = AdminTarget(withHeadBytes { bytes in ReservedPath.text(bytes.extracting(head.originTarget)) ?? "" })
         unchecked = nil
         if let serverName { return serveAtHost(target, serverName: serverName) }
-        if AdminRoute(path: target.path) == .api { return readCall() }
-        guard port.authentications.admin.isEnabled, let key = withHeadBytes({ APIAccess.key(head, $0) }) else {
-            return serve(target, hasKey: false)
+        let route = AdminRoute(path: target.path)
+        let key = withHeadBytes { APIAccess.key(head, $0) }
+        let isHidden = port.hides(route, from: peer)
+        if isHidden, key == nil, !isFromNode {
+            return respondError(status: 403, "public addresses need an admin key here; send one, or set admin.auth or admin.access.allow")
         }
+        if route == .api { return readCall() }
+        guard port.authentications.admin.isEnabled || isHidden, let key else { return serve(target, hasKey: false) }
         serve(target, afterChecking: key)
     }
 
@@ -189,11 +193,16 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     private func authorise(_ target: AdminTarget) throws(HTTPError) {
         guard port.authentications.admin.isEnabled else { return }
         if target.forward == nil, let route = AdminRoute(path: target.path), route.isOpen { return }
+        if isFromNode { return }
         try withHeadBytes { bytes throws(HTTPError) in
-            let isHop = head.contains(.xPikoNode) || head.contains(.xPikoForward)
-            let now = SystemClock.unixSeconds
-            if isHop, port.hopProof.judge(head, bytes, endpoint: [], tenant: [], now: now, isMember: { port.nodes.isMember(peer) }) == .node { return }
             _ = try port.authentications.admin.authorise(head, bytes, endpoint: nil, port.authentications)
+        }
+    }
+
+    private var isFromNode: Bool {
+        let now = SystemClock.unixSeconds
+        return withHeadBytes { bytes in
+            port.hopProof.judge(head, bytes, endpoint: [], tenant: [], now: now, isMember: { port.nodes.isMember(peer) }) == .node
         }
     }
 

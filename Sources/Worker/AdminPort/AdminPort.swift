@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoControl
+import PikoHelperJobs
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
@@ -23,6 +24,7 @@ final class AdminPort: Port {
     /// Anyone may read it, so a worker asks the supervisor only until it has a copy.
     var openAPI: [UInt8]?
     var gate = AdminHostGate()
+    var hidesStatusFromPublic = true
     private var refusalWarning = WarningLimit()
 
     init(
@@ -39,6 +41,12 @@ final class AdminPort: Port {
         self.tls = tls
         self.questions = questions
         self.connections = connections
+    }
+
+    /// Whether the client needs an admin key for the route, although the port has no guard.
+    func hides(_ route: AdminRoute?, from peer: PeerAddress) -> Bool {
+        guard hidesStatusFromPublic, let route, !route.isOpen, route != .metrics else { return false }
+        return peer.ip?.isPublic == true && !nodes.isMember(peer)
     }
 
     /// Scanners come all day, so only a request with something like a key is logged.
