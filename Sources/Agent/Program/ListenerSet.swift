@@ -274,7 +274,10 @@ final class ListenerSet {
         for index in plan.removed { discount(old[index]) }
         for entry in fresh { entry.start() }
         for (entry, successor) in replaced { leave(entry, successor) }
-        for index in plan.removed { leave(old[index], nil) }
+        for index in plan.removed {
+            old[index].group.announceStop()
+            leave(old[index], nil)
+        }
         shortenDrains(for: fresh)
     }
 
@@ -299,6 +302,7 @@ final class ListenerSet {
         for one in inOrder {
             one.isHeld = false
             one.timer?.cancel()
+            if !isReplaced { one.entry.group.announceStop() }
             one.entry.stop()
         }
         tellIfFinished()

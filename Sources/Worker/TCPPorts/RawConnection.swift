@@ -115,6 +115,8 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
 
     func limitRouting(until deadline: Instant) { timer?.schedule(at: deadline) }
 
+    func restartRoutingTime() { routingSince = port.context.loop.now }
+
     private func timeOver() { if isRouting { router.timeOver() } else { fail(.routingTimeout.with(.serviceTimeout)) } }
 
     func lookedUp() { preconditionFailure("a raw client's endpoint needs no search") }
