@@ -38,6 +38,9 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case lostInDrain = 37
     /// In `routes`: a `ListenerList`. A worker that knows this field also reads the key `affinity` of a rule.
     case listeners = 58
+    /// In `unregister`: the number of the session, if its listener has said that it stops. A worker that knows this field also reads full
+    /// listener numbers (`AgentRegion.allowsFullListeners`).
+    case stoppedSession = 59
     /// A `LoginQuestion` or `LoginAnswer`, in `login`. A worker that knows this field enforces the rules for endpoints.
     case login = 16
     /// `InventoryUpdate`s, in `FeatureRequest.inventory`.

@@ -1,6 +1,7 @@
 // Where the listeners of an endpoint with affinity are, from the supervisor to a worker. docs/dev/affinity.md explains its use.
 
 public import PikoBase
+import PikoMemory
 
 /// One session of a listener.
 public struct ListenerSession: Equatable, Sendable {
@@ -15,6 +16,10 @@ public struct ListenerSession: Equatable, Sendable {
             self.deadline = deadline
         }
     }
+
+    /// How long clients wait for a listener that is gone without a word. Other replicas could serve them, so this is no setting.
+    /// After a drain, an agent on a satellite link needs about 3 s to reach another node.
+    public static func waitTime(isAfterDrain: Bool) -> Duration { .seconds(isAfterDrain ? 10 : 2) }
 
     /// The session's number.
     public let agent: UInt64
@@ -32,7 +37,7 @@ public struct ListenerSession: Equatable, Sendable {
     }
 
     public func hasSameListener(as other: ListenerSession) -> Bool {
-        listener == other.listener && (listener != 0 || agent == other.agent)
+        AgentTraits.isSameListener(listener, other.listener) && (listener != 0 || agent == other.agent)
     }
 
     /// `AGENT LISTENER DEPARTURE DEADLINE NODE`. Both times are 0 while the session is open.

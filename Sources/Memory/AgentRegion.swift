@@ -8,6 +8,8 @@
 // What a worker runs at each agent stands once more in words of its own, its journal. When the worker ends, the supervisor takes that off,
 // and frees the slots of the sessions that it had.
 //
+// The supervisor runs no requests, so its journal is free. It holds the listener numbers that `AgentTraits.shortForm` cuts.
+//
 // Workers can write to this memory: a wild one can make agents seem busy or idle. Places are checked, so it leads nobody out of it.
 
 import PikoText
@@ -22,8 +24,8 @@ public struct AgentPlace: Equatable, Sendable {
 
 /// What an agent can do.
 public struct AgentTraits: OptionSet, Equatable, Sendable {
-    public let rawValue: UInt32
-    public init(rawValue: UInt32) { self.rawValue = rawValue }
+    public let rawValue: UInt64
+    public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     /// It opens data connections, to any worker.
     public static let direct = AgentTraits(rawValue: 1)
@@ -45,21 +47,51 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     public static let droppedThree = AgentTraits(rawValue: 512)
     static let drops: AgentTraits = [.droppedOne, .droppedTwo, .droppedThree]
 
-    /// The remaining bits hold `listener`. As traits, they move with a session, even through workers that don't know them.
+    /// It has rules of its own, and must be told who each visitor is.
+    public static let checksVisitors = AgentTraits(rawValue: 1 << 32)
+    public var checksVisitors: Bool { contains(.checksVisitors) }
+
+    /// Bits 10 to 31 hold `listener`. As traits, they move with a session, even through workers that don't know them.
     private static let listenerShift: UInt32 = 10
 
     /// A number that the agent keeps when it reconnects; 0: it has none.
-    public var listener: UInt32 { rawValue >> Self.listenerShift }
-
-    /// Whether the agent has rules of its own, and must be told who each visitor is. No bit is free, so a range of listener numbers says it.
-    public var checksVisitors: Bool {
-        get { rawValue >> 18 == 0x3fff }
-        set { if newValue != checksVisitors { self = AgentTraits(rawValue: newValue ? rawValue | 0x3fff << 18 : rawValue ^ 1 << 31) } }
-    }
+    public var listener: UInt32 { UInt32(truncatingIfNeeded: rawValue) >> Self.listenerShift }
 
     /// The traits that hold a number for the listener with that name.
     public static func listener(_ name: Span<UInt8>) -> AgentTraits {
-        AgentTraits(rawValue: max(UInt32(truncatingIfNeeded: AgentRegion.key(name)) >> listenerShift, 1) << listenerShift)
+        var number = max(UInt32(truncatingIfNeeded: AgentRegion.key(name)) >> listenerShift, 1)
+        if isShort(number) { number ^= 1 << 21 }
+        return AgentTraits(rawValue: UInt64(number << listenerShift))
+    }
+
+    // MARK: Short listener numbers
+
+    /// Version 0.11.0 states `checksVisitors` by setting these bits of the listener's number, which leaves it eight.
+    private static let shortMark: UInt32 = 0x3f_ff00
+
+    private static func isShort(_ listener: UInt32) -> Bool { listener & shortMark == shortMark }
+
+    /// Whether both numbers can be one listener's. It may have had a short number before an upgrade.
+    public static func isSameListener(_ one: UInt32, _ other: UInt32) -> Bool {
+        if one == other { return true }
+        if one == 0 || other == 0 { return false }
+        return one | shortMark == other || other | shortMark == one
+    }
+
+    /// The traits as version 0.11.0 reads them.
+    var shortForm: UInt32 {
+        let bits = UInt32(truncatingIfNeeded: rawValue)
+        return checksVisitors ? bits | Self.shortMark << Self.listenerShift : bits
+    }
+
+    init(shortForm: UInt32) {
+        let traits = AgentTraits(rawValue: UInt64(shortForm))
+        self = Self.isShort(traits.listener) ? traits.union(.checksVisitors) : traits
+    }
+
+    func with(listener: UInt32) -> AgentTraits {
+        let others = rawValue & ~UInt64(UInt32.max << Self.listenerShift)
+        return AgentTraits(rawValue: others | UInt64(listener << Self.listenerShift))
     }
 }
 
@@ -100,6 +132,7 @@ public final class AgentRegion {
     private enum Word { static let key = 0, agent = 1, worker = 2, running = 3, turns = 4, pausedUntil = 5, failures = 6, sent = 7 }
     /// What stands in place of a key while a slot is being written.
     private static let claimed: UInt64 = 1
+    private static let supervisorSlab = 0
 
     private let region: SharedRegion
     private let slotCount: Int
@@ -153,6 +186,18 @@ public final class AgentRegion {
 
     private func home(_ key: UInt64) -> Int { Int(key >> 20) % slotCount }
 
+    /// Whether every worker and node can match the full listener number of an agent that checks visitors. The supervisor sets it.
+    public var allowsFullListeners: Bool {
+        get { unsafe region.words(from: 3, count: 1)[0].load(ordering: .relaxed) != 0 }
+        set { unsafe region.words(from: 3, count: 1)[0].store(newValue ? 1 : 0, ordering: .relaxed) }
+    }
+
+    /// The traits for a new session of an agent that checks visitors.
+    public func checkingVisitors(_ offered: AgentTraits) -> AgentTraits {
+        let traits = offered.union(.checksVisitors)
+        return allowsFullListeners ? traits : AgentTraits(shortForm: traits.shortForm)
+    }
+
     /// Claims a slot for a session that the worker is about to register; `open` follows. nil: there is no room. `agent` is not 0.
     public func claim(_ key: UInt64, agent: UInt64, worker: UInt32, _ traits: AgentTraits = []) -> AgentPlace? {
         let home = home(key)
@@ -163,7 +208,10 @@ public final class AgentRegion {
                 unsafe words[Word.key].compareExchange(expected: 0, desired: Self.claimed, ordering: .acquiringAndReleasing).exchanged
             else { continue }
             unsafe words[Word.agent].store(agent, ordering: .relaxed)
-            unsafe words[Word.worker].store(UInt64(traits.union(.pending).rawValue) << 32 | UInt64(worker), ordering: .releasing)
+            if traits.checksVisitors {
+                unsafe journal(Self.supervisorSlab, slot).pointee.store(agent & ~0xffff_ffff | UInt64(traits.listener), ordering: .relaxed)
+            }
+            unsafe words[Word.worker].store(UInt64(traits.union(.pending).shortForm) << 32 | UInt64(worker), ordering: .releasing)
             for word in Word.running...Word.sent { unsafe words[word].store(0, ordering: .relaxed) }
             _ = unsafe region.words(from: reachStart + home, count: 1)[0].max(UInt64(step + 1), ordering: .relaxed)
             unsafe words[Word.key].store(key, ordering: .releasing)
@@ -180,7 +228,7 @@ public final class AgentRegion {
 
     private func set(_ trait: AgentTraits, of place: AgentPlace, to isSet: Bool) {
         guard isOwn(place) else { return }
-        let bit = UInt64(trait.rawValue) << 32
+        let bit = trait.rawValue << 32
         let word = unsafe words(place.slot).advanced(by: Word.worker)
         if isSet {
             _ = unsafe word.pointee.bitwiseOr(bit, ordering: .relaxed)
@@ -218,15 +266,25 @@ public final class AgentRegion {
     private func traits(_ key: UInt64, agent: UInt64, isFreed: Bool) -> AgentTraits? {
         let home = home(key)
         for step in 0..<reach(home) {
-            let words = unsafe words((home + step) % slotCount)
+            let slot = (home + step) % slotCount
+            let words = unsafe words(slot)
             guard unsafe words[Word.agent].load(ordering: .acquiring) == agent,
                 unsafe words[Word.key].load(ordering: .acquiring) == (isFreed ? 0 : key)
             else { continue }
-            let traits = AgentTraits(rawValue: UInt32(unsafe words[Word.worker].load(ordering: .acquiring) >> 32))
+            let traits = traits(at: AgentPlace(slot: slot, agent: agent))
             // Another worker may have claimed the slot meanwhile.
             if unsafe words[Word.agent].load(ordering: .relaxed) == agent { return traits }
         }
         return nil
+    }
+
+    private func traits(at place: AgentPlace) -> AgentTraits {
+        let traits = AgentTraits(shortForm: UInt32(unsafe words(place.slot)[Word.worker].load(ordering: .acquiring) >> 32))
+        guard traits.checksVisitors else { return traits }
+        let noted = unsafe journal(Self.supervisorSlab, place.slot).pointee.load(ordering: .relaxed)
+        // A worker of 0.11.0 notes nothing when it claims a slot.
+        guard noted >> 32 == place.agent >> 32 else { return traits }
+        return traits.with(listener: UInt32(truncatingIfNeeded: noted))
     }
 
     private func reach(_ home: Int) -> Int {
@@ -246,7 +304,7 @@ public final class AgentRegion {
         // A worker that ended in the middle of a step may have left it at one too few.
         let running = Int64(bitPattern: read(Word.running) &+ read(Word.sent))
         return AgentLoad(
-            worker: UInt32(truncatingIfNeeded: read(Word.worker)), traits: AgentTraits(rawValue: UInt32(read(Word.worker) >> 32)),
+            worker: UInt32(truncatingIfNeeded: read(Word.worker)), traits: traits(at: place),
             running: UInt64(max(0, running)), turns: read(Word.turns),
             pausedUntil: read(Word.pausedUntil))
     }
@@ -326,7 +384,7 @@ public final class AgentRegion {
 
     public func forgetDrops(_ place: AgentPlace) {
         let word = unsafe words(place.slot)[Word.worker].load(ordering: .relaxed)
-        if word >> 32 & UInt64(AgentTraits.drops.rawValue) != 0 { set(.drops, of: place, to: false) }
+        if word >> 32 & AgentTraits.drops.rawValue != 0 { set(.drops, of: place, to: false) }
     }
 
     /// The agent's session is silent, and may be dead: others get its requests until it `answered`, or its session has ended for good. Whether that

@@ -49,6 +49,15 @@ public struct ListenerNote: Hashable, Sendable {
         self.listener = listener
         self.endpoint = endpoint
     }
+
+    fileprivate var text: String { "\(String(agent, radix: 16)) \(String(listener, radix: 16)) \(endpoint.text)" }
+
+    /// `words` start with the note's kind.
+    fileprivate init?(words: [String]) {
+        guard words.count == 4, !words[3].isEmpty else { return nil }
+        guard let agent = UInt64(words[1], radix: 16), let listener = UInt32(words[2], radix: 16) else { return nil }
+        self.init(agent: agent, listener: listener, endpoint: ExactName(words[3]))
+    }
 }
 
 /// One entry of a node that is not an endpoint.
@@ -58,6 +67,8 @@ public enum GossipNote: Equatable, Sendable {
     case device(DeviceNote)
     case demand(GuardDemand)
     case listener(ListenerNote)
+    /// The session has just ended, and its listener will not come back.
+    case stopped(ListenerNote)
 
     /// Also true for notes of later versions, which `init` can't read.
     public static func isNote(_ text: String) -> Bool { text.utf8.starts(with: "//".utf8) }
@@ -69,7 +80,8 @@ public enum GossipNote: Equatable, Sendable {
         case .fact(.use(let name)): "//use \(name.text)"
         case .device(let note): "//device \(note.device) \(note.instance)"
         case .demand(let demand): "//guard \(demand.kind.rawValue) \(demand.endpoint.text)"
-        case .listener(let note): "//listener \(String(note.agent, radix: 16)) \(String(note.listener, radix: 16)) \(note.endpoint.text)"
+        case .listener(let note): "//listener \(note.text)"
+        case .stopped(let note): "//stopped \(note.text)"
         }
     }
 
@@ -87,9 +99,10 @@ public enum GossipNote: Equatable, Sendable {
             self = .device(note)
         } else if words.count == 3, words[0] == "guard", let kind = AgentGuard(rawValue: words[1]) {
             self = .demand(GuardDemand(kind, at: ExactName(words[2])))
-        } else if words.count == 4, words[0] == "listener", let agent = UInt64(words[1], radix: 16) {
-            guard let listener = UInt32(words[2], radix: 16), !words[3].isEmpty else { return nil }
-            self = .listener(ListenerNote(agent: agent, listener: listener, endpoint: ExactName(words[3])))
+        } else if words.first == "listener", let note = ListenerNote(words: words) {
+            self = .listener(note)
+        } else if words.first == "stopped", let note = ListenerNote(words: words) {
+            self = .stopped(note)
         } else {
             return nil
         }

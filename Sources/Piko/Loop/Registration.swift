@@ -86,6 +86,7 @@ final class Registration: @unchecked Sendable {
     @LoopActor
     private func drainOnce() async {
         let deadline: Instant = servers.deadline(after: servers.configuration.grace)
+        group?.announceStop()
         group?.stop()
         publish(.draining(server: nil))
         await changed.wait(deadline: deadline) { hasEnded && handlers == nil }

@@ -10,6 +10,7 @@ import PikoMemory
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
+import PikoTelemetry
 
 /// Fills `ListenerSessions`, from which the registry answers the workers.
 final class ListenerNotes: NodeFeature {
@@ -26,9 +27,16 @@ final class ListenerNotes: NodeFeature {
     private var olderNodes: Set<String> = []
     /// Endpoints with a session that is still being registered. If it is refused, no event says so.
     private var unsettled: Set<ExactName> = []
+    /// This node's `stopped` notes, oldest first.
+    private var stops: [(note: ListenerNote, expiry: Instant)] = []
+    /// The endpoints with too many sessions, and since when in Unix seconds.
+    private var crowded: [ExactName: UInt64] = [:]
     private lazy var timer = CallbackTimer(loop) { [unowned self] in review() }
 
     private static let reviewTime = Duration.seconds(1)
+    /// Beyond so many notes, other nodes wait for a stopped listener as for any other.
+    private static let stopsMax = 4_096
+    private static let problemsMax = 20
 
     init(
         _ loop: Loop, registry: Registry, agents: AgentMemory, reporter: AccessReporter, readiness: Readiness,
@@ -48,6 +56,8 @@ final class ListenerNotes: NodeFeature {
     /// The notes stay published during an upgrade, so that no client moves. Those of ended sessions go now.
     func start() {
         configurationChanged()
+        reviewListenerNumbers()
+        for case .stopped(let note) in cluster()?.ownNotes ?? [] { cluster()?.publish(.stopped(note), isPresent: false) }
         for case .listener(let note) in cluster()?.ownNotes ?? [] {
             let isOpen = sessions.open(of: note.endpoint.text, at: nil).contains(Self.session(of: note, at: nil))
             if !isOpen { cluster()?.publish(.listener(note), isPresent: false) }
@@ -58,6 +68,15 @@ final class ListenerNotes: NodeFeature {
 
     var capabilityUses: [CapabilityUse] {
         settings.isSetByRule ? [CapabilityUse(capability: .affinity, fault: "can't read rules with affinity")] : []
+    }
+
+    var problems: [Problem] {
+        let fault = "has more than \(ListenerList.sessionsMax) tunnels, so its sticky clients can change replicas between nodes"
+        let remedy = "run fewer replicas, lower connect.redundancy, or split the endpoint"
+        return crowded.sorted { $0.key.text < $1.key.text }.prefix(Self.problemsMax).map { name, since in
+            let text = "the endpoint \(VisibleText.escaping(name.text)) \(fault); \(remedy)"
+            return Problem(.configuration, .warning, of: .endpoint(name.text), since: since, text)
+        }
     }
 
     // MARK: This node's listeners
@@ -75,9 +94,40 @@ final class ListenerNotes: NodeFeature {
 
     func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) { if settings.isUsed { read(endpoint) } }
 
-    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) { if settings.isUsed { read(endpoint) } }
+    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
+        guard settings.isUsed else { return }
+        if let agent = process.link.receivedFields.number(.stoppedSession) { sessionStopped(agent, of: endpoint) }
+        read(endpoint)
+    }
 
-    func workerEnded(_ worker: UInt32) { if settings.isUsed { readAll() } }
+    func workerJoined(_ process: WorkerProcess) { reviewListenerNumbers() }
+
+    func workerEnded(_ worker: UInt32) {
+        reviewListenerNumbers()
+        if settings.isUsed { readAll() }
+    }
+
+    /// A worker or node of 0.11.0 would take a listener's full number for another listener's, and move its clients.
+    private func reviewListenerNumbers() {
+        let workers = registry.processes.workers.filter(\.isLinked)
+        let hasOlderWorker = workers.contains { !$0.link.features.contains(ControlFeatures(field: .stoppedSession)) }
+        // A node appears before its version is known.
+        let hasOlderNode = (cluster()?.known ?? [:]).values.contains { !$0.version.isEmpty && !$0.supports(.safeDefaults) }
+        agents.allowFullListeners(!hasOlderWorker && !hasOlderNode)
+    }
+
+    /// The other nodes hear of the stop first, so that they never begin to wait.
+    private func sessionStopped(_ agent: UInt64, of endpoint: String) {
+        guard let session = sessions.own(agent, of: endpoint) else { return }
+        change(endpoint) { $0.removeStopped(session, of: endpoint) }
+        if stops.count < Self.stopsMax {
+            let note = Self.note(for: session, of: endpoint)
+            cluster()?.publish(.stopped(note), isPresent: true)
+            stops.append((note, expiry: loop.now + ListenerSession.waitTime(isAfterDrain: false)))
+            reviewSoon()
+        }
+        publish(session, of: endpoint, isPresent: false)
+    }
 
     private func readAll() {
         let names = registry.routes.localCounts.map(\.endpoint) + sessions.endpoints
@@ -108,8 +158,11 @@ final class ListenerNotes: NodeFeature {
     }
 
     private func publish(_ session: ListenerSession, of endpoint: String, isPresent: Bool) {
-        let note = ListenerNote(agent: session.agent, listener: session.listener, endpoint: ExactName(endpoint))
-        cluster()?.publish(.listener(note), isPresent: isPresent)
+        cluster()?.publish(.listener(Self.note(for: session, of: endpoint)), isPresent: isPresent)
+    }
+
+    private static func note(for session: ListenerSession, of endpoint: String) -> ListenerNote {
+        ListenerNote(agent: session.agent, listener: session.listener, endpoint: ExactName(endpoint))
     }
 
     // MARK: Other nodes' listeners
@@ -117,8 +170,12 @@ final class ListenerNotes: NodeFeature {
     func clusterChanged(_ event: ClusterEvent) {
         switch event {
         case .note(.listener(let note), let node, let isPresent): take(note, from: node, isPresent: isPresent)
+        case .note(.stopped(let note), let node, isPresent: true):
+            change(note.endpoint.text) { $0.removeStopped(Self.session(of: note, at: node), of: note.endpoint.text) }
         case .nodeGone(let node): forget(node)
-        case .membersChanged: findOlderNodes()
+        case .membersChanged:
+            findOlderNodes()
+            reviewListenerNumbers()
         case .note: break
         }
     }
@@ -156,22 +213,27 @@ final class ListenerNotes: NodeFeature {
     // MARK: Changes
 
     private func departure(isInDrain: Bool) -> ListenerSession.Departure {
-        ListenerSession.Departure(at: loop.now, deadline: loop.now + settings.reconnectWait.time(isAfterDrain: isInDrain))
+        ListenerSession.Departure(at: loop.now, deadline: loop.now + ListenerSession.waitTime(isAfterDrain: isInDrain))
     }
 
     /// Workers have a list only while there are several listeners.
     private func change(_ endpoint: String, _ apply: (inout ListenerSessions) -> Void) {
         let hadList = sessions.hasSeveralListeners(endpoint)
         apply(&sessions)
+        crowded[endpoint] = sessions.hasTooMany(endpoint) ? crowded[endpoint] ?? StateFolder.now : nil
         if hadList || sessions.hasSeveralListeners(endpoint) { registry.listenersChanged(endpoint) }
     }
 
     private func reviewSoon() {
-        if !timer.isScheduled, sessions.hasDepartures || !unsettled.isEmpty { timer.schedule(after: Self.reviewTime) }
+        let hasWork = sessions.hasDepartures || !unsettled.isEmpty || !stops.isEmpty
+        if hasWork, !timer.isScheduled { timer.schedule(after: Self.reviewTime) }
     }
 
     private func review() {
         sessions.forgetDepartures(dueAt: loop.now)
+        let expired = stops.prefix { $0.expiry <= loop.now }.map(\.note)
+        stops.removeFirst(expired.count)
+        for note in expired { cluster()?.publish(.stopped(note), isPresent: false) }
         for endpoint in exchange(&unsettled, with: []) { read(endpoint.text) }
         reviewSoon()
     }
@@ -183,13 +245,11 @@ private struct AffinitySettings: Equatable {
     private var listed: [EndpointRule] = []
     private var ofTenants: [String: [EndpointRule]] = [:]
     private var added: [GuardList] = []
-    private(set) var reconnectWait = ReconnectWait()
 
     init() {}
 
     init(_ config: ServerConfig, guards: [GuardList]) {
         usual = config.proxy.visitors.affinity
-        reconnectWait = config.proxy.reconnectWait
         if config.rules.endpoints.setAffinity { listed = config.rules.endpoints }
         for tenant in config.upstream.tenants where tenant.endpoints.setAffinity { ofTenants[tenant.id] = tenant.endpoints }
         added = guards.filter { $0.affinity != nil }

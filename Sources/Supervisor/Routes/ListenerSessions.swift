@@ -22,10 +22,18 @@ struct ListenerSessions {
         return all.contains { !$0.hasSameListener(as: all[0]) }
     }
 
-    /// An unknown listener is most likely a restarted agent, so nobody waits for those that have left.
+    /// Whether the endpoint has more open sessions than a list can hold.
+    func hasTooMany(_ endpoint: String) -> Bool {
+        (sessions[endpoint] ?? []).count { $0.departure == nil } > ListenerList.sessionsMax
+    }
+
+    /// The session of this node with that number, even if it has just ended.
+    func own(_ agent: UInt64, of endpoint: String) -> ListenerSession? {
+        sessions[endpoint]?.first { $0.agent == agent && $0.node == nil }
+    }
+
     mutating func add(_ session: ListenerSession, of endpoint: String) {
         var all = sessions.removeValue(forKey: ExactName(endpoint)) ?? []
-        if !all.contains(where: session.hasSameListener) { all.removeAll { $0.departure != nil } }
         all.removeAll { $0.agent == session.agent && $0.node == session.node }
         all.append(session)
         sessions[endpoint] = all
@@ -45,6 +53,14 @@ struct ListenerSessions {
         if !all.isEmpty { sessions[endpoint] = all }
     }
 
+    /// Ends the session, and every wait for its listener.
+    mutating func removeStopped(_ session: ListenerSession, of endpoint: String) {
+        guard var all = sessions.removeValue(forKey: ExactName(endpoint)) else { return }
+        all.removeAll { $0.agent == session.agent && $0.node == session.node }
+        all.removeAll { $0.departure != nil && $0.listener == session.listener }
+        if !all.isEmpty { sessions[endpoint] = all }
+    }
+
     mutating func forgetDepartures(dueAt now: Instant) {
         for name in exchange(&withDepartures, with: []) {
             let kept = (sessions[name] ?? []).filter { now < $0.departure?.deadline ?? .never }
@@ -57,8 +73,10 @@ struct ListenerSessions {
     func list(of endpoint: String, holders: @autoclosure () -> [String], olderNodes: Set<String>) -> ListenerList? {
         guard hasSeveralListeners(endpoint), let all = sessions[endpoint] else { return nil }
         let current = all.filter { $0.node.map(olderNodes.contains) != true }
-        // Open sessions come first, because a long list is cut.
-        let sorted = current.sorted { ($0.departure == nil ? 0 : 1, $0.agent) < ($1.departure == nil ? 0 : 1, $1.agent) }
-        return ListenerList(sorted, isComplete: olderNodes.isEmpty || olderNodes.isDisjoint(with: holders()))
+        let sorted = current.sorted { $0.agent < $1.agent }
+        let open = sorted.filter { $0.departure == nil }
+        // Departures get the room that is left, so that they never make a list incomplete.
+        let departed = sorted.filter { $0.departure != nil }.prefix(max(0, ListenerList.sessionsMax - open.count))
+        return ListenerList(open + departed, isComplete: olderNodes.isEmpty || olderNodes.isDisjoint(with: holders()))
     }
 }

@@ -62,6 +62,12 @@ package final class TunnelGroup {
     /// Connects, and reconnects until stopped.
     package func start() { for tunnel in tunnels { tunnel.start() } }
 
+    /// Tells the servers that no listener with this ID follows, so that its sticky clients move at once. Call it just before `stop`.
+    /// Go-away cannot say that, because it also ends a session that another one replaces.
+    package func announceStop() {
+        for tunnel in tunnels { tunnel.current?.calls?.call(Array(#"{"call":"stop"}"#.utf8)) { _ in } }
+    }
+
     /// Sends go-away and ends when the open streams are done.
     package func stop() { for tunnel in tunnels { tunnel.stop() } }
 

@@ -31,23 +31,24 @@ enum AffinityCookie {
     }
 
     private static func read(_ name: [UInt8], _ head: borrowing Head, _ bytes: Span<UInt8>) -> Affinity? {
-        for field in head.fields where field.known == .cookie {
-            if let affinity = read(name, in: bytes.extracting(field.value)) { return affinity }
-        }
-        return nil
+        var last: Affinity?
+        for field in head.fields where field.known == .cookie { last = read(name, in: bytes.extracting(field.value)) ?? last }
+        return last
     }
 
-    /// The first well-formed cookie of that name in the value of a Cookie header.
+    /// The last well-formed cookie of that name in the value of a Cookie header. A partitioned cookie does not replace an
+    /// unpartitioned one, and browsers send the older one first.
     static func read(_ name: [UInt8], in cookies: Span<UInt8>) -> Affinity? {
+        var last: Affinity?
         var start = 0
         while start < cookies.count {
             while start < cookies.count, cookies[start] == UInt8(ascii: " ") { start += 1 }
             var end = start
             while end < cookies.count, cookies[end] != UInt8(ascii: ";") { end += 1 }
-            if let affinity = read(name, inPair: cookies.extracting(start..<end)) { return affinity }
+            last = read(name, inPair: cookies.extracting(start..<end)) ?? last
             start = end + 1
         }
-        return nil
+        return last
     }
 
     private static func read(_ name: [UInt8], inPair pair: Span<UInt8>) -> Affinity? {
@@ -81,9 +82,27 @@ enum AffinityCookie {
         return Array("Set-Cookie: ".utf8) + name(endpoint) + "=\(value); Path=/; HttpOnly; \(attributes)\r\n".utf8
     }
 
+    /// A shared cache would hand the cookie to every visitor.
+    static func keepPrivate(_ head: borrowing Head, _ bytes: Span<UInt8>, for client: ProxyConnection, isSetHere: Bool) {
+        // A rule that decides about caching drops the mark of the worker that has set the cookie.
+        let dropsMark = client.request.visit?.policy.decidesCaching == true
+        if isSetHere || dropsMark && hasCookie(head, bytes) { PrivateResponse.mark(&client.responseEdits) }
+    }
+
+    /// Whether another worker or node has set the cookie.
+    private static func hasCookie(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
+        guard head.contains(.setCookie) else { return false }
+        for field in head.fields where field.known == .setCookie {
+            if equals(bytes, field.value.prefix(prefix.count), "piko-agent") { return true }
+        }
+        return false
+    }
+
     private static func attributes(_ sameSite: SameSiteChoice, isSecure: Bool) -> String {
         // Browsers reject SameSite=None without Secure.
-        let word = sameSite == .strict ? "Strict" : sameSite == .none && isSecure ? "None" : "Lax"
+        // Those that block third-party cookies accept a partitioned one.
+        if sameSite == .none, isSecure { return "SameSite=None; Secure; Partitioned" }
+        let word = sameSite == .strict ? "Strict" : "Lax"
         return "SameSite=\(word)" + (isSecure ? "; Secure" : "")
     }
 

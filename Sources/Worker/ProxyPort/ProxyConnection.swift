@@ -168,6 +168,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         return withHeadBytes { EventStream.isAccepted(by: head, $0) }
     }
 
+    func restartRoutingTime() { ExchangeRules.restartRoutingTime(self) }
+
     func send(toAgent upstream: HTTPUpstream, mayDecline: Bool) {
         Visit.prepareForAgent(self)
         proceed(with: upstream, as: request.origin.isNode ? .serviceAfterNode : .service, mayBeDeclined: mayDecline)
@@ -259,6 +261,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     // MARK: Responses and ends
 
     override func willRespond(status: Int, head: borrowing Head, bytes: Span<UInt8>) {
+        var setsCookie = false
         if summary.cause == .serviceDisconnected {
             router.dropped()
         } else if summary.firstByte != nil {
@@ -267,10 +270,12 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             if ConnectionLogin.isContinued(head, bytes) { http2?.stream.requireHTTP1() }
             if affinityMode == .cookie, let agent = router.route.servedBy {
                 responseEdits.fields = AffinityCookie.field(for: self, agent: agent)
+                setsCookie = !responseEdits.fields.isEmpty
             }
         }
         if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         Visit.editResponse(self, head, bytes)
+        if affinityMode == .cookie { AffinityCookie.keepPrivate(head, bytes, for: self, isSetHere: setsCookie) }
         if port.telemetry.accessLog.keepsResponses, !isRelayed { report.keep(head, bytes) }
     }
 

@@ -14,7 +14,9 @@ enum Affinity: Equatable, Sendable {
     func weight(of agent: UInt64, listener: UInt32) -> UInt64 {
         switch self {
         case .none: return 0
-        case .agent(let session, let named): return UInt32(agent >> 32) == session ? 2 : listener != 0 && listener == named ? 1 : 0
+        case .agent(let session, let named):
+            if UInt32(agent >> 32) == session { return 2 }
+            return listener != 0 && AgentTraits.isSameListener(listener, named) ? 1 : 0
         case .client(let client):
             // Highest-random-weight hashing: when an agent goes, only its own clients find another one.
             var hash = client ^ (listener == 0 ? agent : UInt64(listener))

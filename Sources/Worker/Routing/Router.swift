@@ -168,7 +168,9 @@ final class Router {
         if event == .waitRefused { route.sticky.patience = facts.now }
         if endpoint.route == nil, needsCurrentList(after: event, endpoint) { return facts.sticky = .ask }
         guard let list = endpoint.listeners.list else { return }
-        let routing = StickyRouting(port: port, endpoint: endpoint, list: list, needs: needs, origin: origin, facts: facts)
+        let routing = StickyRouting(
+            port: port, endpoint: endpoint, list: list, needs: needs, origin: origin, facts: facts,
+            waitTime: ListenerSession.waitTime(isAfterDrain: route.isAfterDrain))
         facts.sticky = routing.step(&route, skipsThisNode: false)
         let stays = facts.sticky == .here && routing.staysAtWorker(route, isLocal: isLocal(origin))
         // A mark that nobody takes would count as its agent's load for good.
@@ -465,6 +467,9 @@ final class Router {
 
     private func stopWaiting() {
         route.waitsAt.take()?.waiting.remove(self)
-        if let held = route.heldBytes.take() { port.waitingRoom.leave(holding: held) }
+        guard let held = route.heldBytes.take() else { return }
+        port.waitingRoom.leave(holding: held)
+        // A wait for an agent has its own deadline, which may be later than the routing timeout.
+        client?.restartRoutingTime()
     }
 }

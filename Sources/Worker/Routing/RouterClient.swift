@@ -40,6 +40,8 @@ protocol RouterClient: AnyObject {
     /// Call `Router.timeOver` after the usual time, or at the deadline.
     func limitRouting()
     func limitRouting(until deadline: Instant)
+    /// The usual time counts from now.
+    func restartRoutingTime()
     /// The supervisor has answered `Router.lookUp`.
     func lookedUp()
 

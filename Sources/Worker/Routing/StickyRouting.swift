@@ -61,6 +61,8 @@ struct StickyRouting {
     let needs: RouteNeeds
     let origin: Origin
     let facts: RouteFacts
+    /// How long requests wait for a session that is not where the list says.
+    let waitTime: Duration
 
     private func choice(_ route: borrowing Route) -> ListenerChoice {
         ListenerChoice(
@@ -93,7 +95,7 @@ struct StickyRouting {
         case .wait(let session):
             let deadline = session.departure?.deadline ?? beginWait(for: session)
             if !choice.isForwarded {
-                route.sticky.patience = min(route.sticky.patience, facts.now + port.config.reconnectWait.afterDrain)
+                route.sticky.patience = min(route.sticky.patience, facts.now + ListenerSession.waitTime(isAfterDrain: true))
                 return .wait(until: min(deadline, route.sticky.patience))
             }
             guard needs.hasBody, origin.hop == .none else { return .decline }
@@ -128,17 +130,17 @@ struct StickyRouting {
     private func state(of session: ListenerSession, at id: String, _ route: borrowing NodeRoute, refusers: [String]) -> SessionState {
         if refusers.contains(id) || !route.mayTryAnother { return .failed }
         guard let node = port.nodes.node(id), node.address != nil, !route.tried.contains(id) else { return missing(session) }
-        if let lostAt = port.nodes.unreachableSince(node) { return facts.now < lostAt + facts.reconnectWait ? missing(session) : .failed }
+        if let lostAt = port.nodes.unreachableSince(node) { return facts.now < lostAt + waitTime ? missing(session) : .failed }
         guard port.nodes.doubts(node) else { return .ready }
         return missing(session) == .failed ? .failed : .doubtful
     }
 
     private func missing(_ session: ListenerSession) -> SessionState {
-        facts.now < endpoint.listeners.deadlines[session.agent] ?? facts.now + facts.reconnectWait ? .missing : .failed
+        facts.now < endpoint.listeners.deadlines[session.agent] ?? facts.now + waitTime ? .missing : .failed
     }
 
     private func beginWait(for session: ListenerSession) -> Instant {
-        let deadline = endpoint.listeners.deadlines[session.agent] ?? facts.now + facts.reconnectWait
+        let deadline = endpoint.listeners.deadlines[session.agent] ?? facts.now + waitTime
         endpoint.listeners.deadlines[session.agent] = deadline
         return deadline
     }

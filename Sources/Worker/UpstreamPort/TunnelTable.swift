@@ -32,6 +32,15 @@ struct TunnelTerms {
     var offer: TunnelOffer?
 }
 
+/// What an agent said when its tunnel left routing.
+enum Farewell {
+    case none
+    /// It may be moving to another session.
+    case goAway
+    /// Its listener will not come back.
+    case stop
+}
+
 /// The worker's tunnels.
 final class TunnelTable {
     let loop: Loop
@@ -207,8 +216,9 @@ final class TunnelTable {
         }
     }
 
-    private func unregister(_ tunnel: Tunnel, isOrderly: Bool = false) {
-        let fields = ControlFields(tunnelEnd: outageCause(of: tunnel, isOrderly: isOrderly), address: tunnel.origin.address)
+    private func unregister(_ tunnel: Tunnel, _ farewell: Farewell = .none) {
+        var fields = ControlFields(tunnelEnd: outageCause(of: tunnel, isOrderly: farewell != .none), address: tunnel.origin.address)
+        if farewell == .stop { fields.set(.stoppedSession, number: tunnel.number) }
         supervisor.send(.unregister(tunnel: tunnel.id, endpoint: tunnel.endpoint.name), fields: fields)
     }
 
@@ -258,18 +268,18 @@ final class TunnelTable {
     private func freePlace(_ tunnel: Tunnel) { if let place = tunnel.place { agents.free(place) } }
 
     /// The tunnel takes no new streams.
-    func left(_ tunnel: Tunnel, isOrderly: Bool = false) {
+    func left(_ tunnel: Tunnel, _ farewell: Farewell = .none) {
         guard routes.remove(tunnel) else { return }
         observer?.tunnelLeft(tunnel)
         freePlace(tunnel)
-        unregister(tunnel, isOrderly: isOrderly)
+        unregister(tunnel, farewell)
         tunnel.endpoint.serveWaiting()
     }
 
     /// The agent said so.
-    func wentAway(_ tunnel: Tunnel) {
+    func wentAway(_ tunnel: Tunnel, _ farewell: Farewell = .goAway) {
         streams.retiredTunnels.add(tunnel)
-        left(tunnel, isOrderly: true)
+        left(tunnel, farewell)
         if let agent = tunnel.agent { data.agentLeft(tunnel.endpoint.name, agent, tellsSiblings: true) }
     }
 

@@ -62,6 +62,7 @@ class Listener:
         """Returns whether all of the service's bytes were sent. With `extends`, the grace period starts again while they make progress."""
         await cancel(self._tasks)
         for session in self._sessions:
+            session.announce_stop()
             session.retire()
         return all(await asyncio.gather(*(self._drain(session, grace, extends) for session in self._sessions if not session.task.done())))
 
@@ -86,6 +87,7 @@ class Listener:
         for old in self._sessions:
             old.retire()
         session = Session(answer.websocket, answer.connection, self._service.serve)
+        session.takes_calls = bool(answer.head.get("x-piko-calls"))
         self._sessions.append(session)
         if answer.head.get("x-piko-calls") not in ("", "0"):
             renewal = spawn(self._renew(session, token))

@@ -140,6 +140,7 @@ class Session:
     def __init__(self, carrier: Channel, connection: Socket, serve: Callable[[Stream], Awaitable[None]]) -> None:
         # Set when the server has asked us to leave, is silent or is gone.
         self.needs_successor = asyncio.Event()
+        self.takes_calls = False
         self.has_cut_streams = False
         self.has_lost_bytes = False
         self.sent_bytes = 0
@@ -168,6 +169,14 @@ class Session:
     def forget(self, number: int) -> bool:
         self._has_work.set()
         return self._streams.pop(number, None) is not None
+
+    def announce_stop(self) -> None:
+        """Lets the server move our sticky clients at once. Nothing waits for its answer."""
+        if self.takes_calls and not self._is_retired:
+            number = next(self._own_numbers)
+            line = b'{"call":"stop"}\n'
+            self.send(Frame.DATA, SYN, number, len(line), line)
+            self.send(Frame.WINDOW, RST, number, 0)
 
     def retire(self) -> None:
         """Asks for no more streams. The session ends with its last one."""

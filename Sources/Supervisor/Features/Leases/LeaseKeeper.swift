@@ -129,7 +129,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             switch note {
             case .lease(let lease): store.merge([lease])
             case .fact(let fact): facts.set(fact, at: Self.formerSelf, isPresent: true, now: loop.now)
-            case .device, .demand, .listener: break
+            case .device, .demand, .listener, .stopped: break
             }
         }
         if cluster()?.ownNotes.isEmpty == false { settler.schedule(after: .seconds(3)) }
@@ -185,7 +185,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             switch note {
             case .lease(let lease): cluster()?.publish(note, isPresent: store.book.records[lease.name] == lease)
             case .fact(let fact): publish(fact)
-            case .device, .demand, .listener: break
+            case .device, .demand, .listener, .stopped: break
             }
         }
     }

@@ -58,6 +58,9 @@ final class AgentCalls {
         case "certificates": return AddressReport(tunnel, port).json
         case "lost": return port.tunnels.streams.answer(lost: call, from: tunnel)
         case "nodes": return port.tunnels.streams.answer(nodes: call)
+        case "stop":
+            port.tunnels.wentAway(tunnel, .stop)
+            return .object([])
         case "service":
             tunnel.serviceDownAt = call["reachable"] == .bool(false) ? port.context.loop.now : nil
             tunnel.serviceInDoubtAt = call["in_doubt"] == .bool(true) ? port.context.loop.now : nil
