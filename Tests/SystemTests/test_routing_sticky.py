@@ -70,7 +70,8 @@ def test_each_endpoint_has_its_cookie_and_the_old_one_still_counts(new_node, sho
     name, value = cookie_of(first).split("=")
     other = cookie_of(request(node.proxy, host="other.example.com"))
     assert not other.startswith(name + "=")
-    for cookie in (f"{other}; {name}={value}", f"piko-agent={value.split('-')[0]}", f"piko-agent=1; {name}={value}"):
+    for cookie in (f"{other}; {name}={value}", f"piko-agent={value.split('-')[0]}", f"piko-agent=1; {name}={value}",
+                   f"{name}=1-1; {name}={value}"):
         assert {shop.ask(node, cookie).body for _ in range(4)} == {first.body}
 
 
@@ -80,7 +81,7 @@ def test_the_cookie_comes_with_every_response_and_follows_the_clients_scheme(clu
     nodes = clusters.start(2, arguments=[*COOKIES, "--proxy.affinity-same-site", "none"])
     shop.add(nodes[0], 2)
     wait_until(lambda: shop.ask(nodes[1]).status == 200, 10 * SLOW, "the route")
-    secure = "; SameSite=None; Secure"
+    secure = "; SameSite=None; Secure; Partitioned"
     for node in nodes:
         upgrade = shop.ask(node, headers=[("Connection", "Upgrade"), ("Upgrade", "websocket")])
         for answer, status in ((upgrade, 101), (shop.ask(node, target="/error"), 500)):

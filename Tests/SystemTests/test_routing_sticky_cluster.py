@@ -3,81 +3,25 @@
 import contextlib
 import json
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import support.joined
+import support.sticky
 from peer import agent as agents
-from peer.http1 import request, response, wait_until
+from peer.http1 import request, wait_until
 from programs import BIN, SLOW
 from support import releases
 from support.domain import piko, succeeds
 from support.joined import joined  # noqa: F401
 from support.own_faults import frozen
 from support.reload import command, configure
-from support.sticky import DEADLINE, ENDPOINT, BalancedCluster, listener_notes
+from support.sticky import DEADLINE, ENDPOINT, Client, answers, clients_of, listener_notes
 
 MODES = ["cookie", "address"]
-
-
-class Client:
-    """Has an address and a cookie jar, and opens a connection for each request."""
-
-    def __init__(self, number, headers):
-        self.headers = {**headers, "X-Forwarded-For": f"198.51.100.{number}"}
-
-    def ask(self, address, method="GET"):
-        body = b"call" * (method == "POST")
-        return self.take(request(address, method, headers=list(self.headers.items()), body=body, timeout=DEADLINE))
-
-    def take(self, answer):
-        if answer.has("set-cookie"):
-            self.headers["Cookie"] = answer.get("set-cookie").split(";")[0]
-        return answer.body.decode() if answer.status == 200 else f"{answer.status} {answer.get('x-piko-cause')}"
-
-
-class Replicas:
-    """Services that answer with their names."""
-
-    def __init__(self, service):
-        self.service, self.sick = service, set()
-
-    def port(self, name):
-        def answer(seen):
-            return response(503 if "/health" in seen.start and name in self.sick else 200, body=name.encode())
-
-        return self.service(agents.Recorder(answer)).port
-
-
-@pytest.fixture
-def replicas(service):
-    return Replicas(service)
-
-
-@pytest.fixture
-def site(clusters, peers, program):
-    with contextlib.ExitStack() as stack:
-        yield lambda *arguments, **options: stack.enter_context(BalancedCluster(clusters, peers, program, *arguments, **options))
-
-
-def clients_of(names, site):
-    """Two clients for each replica, with its name."""
-    found = {}
-    for number in range(1, 200):
-        client = Client(number, site.headers)
-        name = client.ask(site.front.address)
-        assert name in names
-        if list(found.values()).count(name) < 2:
-            found[client] = name
-        if len(found) == 2 * len(names):
-            return found
-    raise AssertionError(f"some replicas get no clients: {list(found.values())}")
-
-
-def answers(client, nodes):
-    return {client.ask(node.proxy, method) for node in nodes for method in ("GET", "POST")}
+replicas = support.sticky.replicas
+site = support.sticky.site
 
 
 @pytest.mark.timeout(600)
@@ -91,8 +35,7 @@ def answers(client, nodes):
     ],
 )
 def test_no_client_changes_its_replica_when_nodes_upgrade_drain_and_restart(site, replicas, affinity, tenant):
-    # On a busy machine, an agent may need more than the default's 2 s to reconnect.
-    site = site(affinity, tenant, reconnect_wait=f"{10 * SLOW}s")
+    site = site(affinity, tenant)
     for name in "ab":
         site.agent(replicas.port(name), "--connect.transport", "direct")
     site.wait_listeners(2)
@@ -122,7 +65,7 @@ def test_no_client_changes_its_replica_when_nodes_upgrade_drain_and_restart(site
 @pytest.mark.parametrize("security", ["tls"])
 @pytest.mark.parametrize("transport", ["direct", "mux"])
 def test_sticky_requests_during_a_handover_starve_no_replica(site, replicas, transport):
-    site = site("cookie", reconnect_wait=f"{10 * SLOW}s")
+    site = site("cookie")
     node = site.nodes[0]
     for name in "ab":
         site.agent(replicas.port(name), "--connect.transport", transport, at=node)
@@ -179,7 +122,7 @@ def test_the_clients_of_a_killed_node_fail_over(site, replicas, affinity):
 @pytest.mark.soak
 @pytest.mark.parametrize("affinity", MODES)
 def test_a_node_passes_no_request_to_a_replica_that_it_knows_to_be_silent(site, replicas, affinity):
-    site = site(affinity, reconnect_wait="1s")
+    site = site(affinity)
     running = {name: site.agent(replicas.port(name), at=node) for name, node in zip("ab", site.nodes, strict=False)}
     site.wait_listeners(2)
     client = next(client for client, name in clients_of("ab", site).items() if name == "a")
@@ -191,21 +134,6 @@ def test_a_node_passes_no_request_to_a_replica_that_it_knows_to_be_silent(site, 
     with frozen([running["a"].pid]):
         wait_until(lambda: ask(site.nodes[0], 1) == b"b", DEADLINE, "the replica's own node to fail over")
         assert [ask(node, 3) for node in site.nodes[1:]] == [b"b", b"b"]
-
-
-def test_a_new_listener_ends_the_wait(site, replicas):
-    site = site("cookie", reconnect_wait=f"{2 * DEADLINE}s")
-    running = {name: site.agent(replicas.port(name), at=node) for name, node in zip("ab", site.nodes, strict=False)}
-    site.wait_listeners(2)
-    client = next(client for client, name in clients_of("ab", site).items() if name == "a")
-    assert running["a"].stop() == 0
-    site.wait_listeners(1)
-    with ThreadPoolExecutor(1) as pool:
-        waiting = pool.submit(client.ask, site.nodes[1].proxy)
-        time.sleep(0.5)
-        assert not waiting.done()
-        site.agent(replicas.port("c"), at=site.nodes[0])
-        assert waiting.result() in ("b", "c")
 
 
 def test_malformed_cookies_are_ignored_and_original_agents_are_sticky(site, replicas, peers):
