@@ -1,4 +1,5 @@
-"""Go's HTTP server cuts large responses unless a request with a body says `Connection: close`. Only other agents than ours get that."""
+"""A body ends its stream, unless that leads to one of our HTTP listeners. Anything else may leave it unread, and Go's HTTP server
+cuts large responses unless a request with a body says `Connection: close`."""
 
 import pytest
 
@@ -19,18 +20,22 @@ def visit(node, host):
     assert [(answer.status, answer.options()) for answer in answers] == [(200, [])] * 7
 
 
-def test_only_a_body_ends_an_original_agents_stream(node, tunnel, host):
+@pytest.mark.parametrize("fields", [
+    GO,
+    [("User-Agent", "piko/0.11.0")],
+    [("User-Agent", "piko/0.11.0 python")],
+], ids=["original", "library", "Python"])  # fmt: skip
+def test_only_a_body_ends_another_listeners_stream(node, tunnel, host, fields):
     recorder = agents.Recorder()
-    tunnel(node, recorder, headers=GO)
+    tunnel(node, recorder, headers=fields)
     visit(node, host)
     assert [seen.options() for seen in recorder.requests] == [[], [], ["close"], ["close"], ["close"], [], []]
     assert recorder.connections <= 5
 
 
-@pytest.mark.parametrize("program", ["piko/0.10.0", "piko/0.10.0 python"])
-def test_our_agents_keep_their_streams(node, tunnel, host, program):
+def test_our_http_listeners_keep_their_streams(node, tunnel, host):
     recorder = agents.Recorder()
-    tunnel(node, recorder, headers=[("User-Agent", program)])
+    tunnel(node, recorder, headers=[("User-Agent", "piko/0.11.0"), ("x-piko-transport", "unreached/1, grpc/1")])
     visit(node, host)
     assert [seen.options() for seen in recorder.requests] == [[]] * 7
     assert recorder.connections <= 3

@@ -9,6 +9,8 @@ internal import PikoWire
 /// Answers the streams of the benchmark's listeners.
 final class BenchUpstream: TunnelService {
     override var saysUnreached: Bool { true }
+    /// The server knows an HTTP listener by this offer, and keeps its streams after bodies.
+    override var carriesGRPC: Bool { true }
 
     override func serve(_ stream: consuming IncomingStream) {
         BenchConnection(stream).start()

@@ -69,9 +69,10 @@ final class HTTPService: TunnelService, ChecksVisitors {
     private var tls: TLSTarget?
     /// nil: the service has an address and no name, or may be talked to where it was.
     fileprivate private(set) var moves: MoveWatch?
-    /// Both nil: `max_idle_conns` is a number.
+    /// nil: `max_idle_conns` is a number.
     fileprivate let slots: SlotWatch?
-    fileprivate let reuse: ReuseWatch?
+    fileprivate let reuse: ReuseWatch
+    fileprivate let queue: SlotQueue
 
     /// Every request that waits in it keeps the service alive.
     fileprivate private(set) lazy var http2 = HTTP2Pool(context.loop, settings, memory: dialer.memory, moves: moves) {
@@ -118,8 +119,9 @@ final class HTTPService: TunnelService, ChecksVisitors {
             pool.lastingMax = settings.idleMax
             pool.idleMax = max(settings.idleMax, dialer.memory.idleConnectionsMax)
         }
-        reuse = settings.keepsSurplus ? ReuseWatch(loop, pool: pool, metrics: metrics) : nil
-        slots = reuse.map { [pool] in SlotWatch(loop, pool: pool, metrics: metrics, reuse: $0) }
+        reuse = ReuseWatch(loop, pool: pool, metrics: metrics)
+        slots = settings.keepsSurplus ? SlotWatch(loop, pool: pool, metrics: metrics, reuse: reuse) : nil
+        queue = SlotQueue(loop, pool: pool)
         super.init()
         watchMoves(loop)
     }
@@ -197,9 +199,17 @@ final class HTTPService: TunnelService, ChecksVisitors {
 
     /// A new connection to the service.
     fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ChannelDial {
-        connect(tls: tls) { [pool, dialer, moves, slots, reuse] result in
-            completion(result.map { ServiceUpstream($0, pool: pool, dialer: dialer, moves: moves, slots: slots, reuse: reuse) })
-        }
+        connect(tls: tls) { [self] result in completion(result.map(upstream)) }
+    }
+
+    fileprivate func upstream(over channel: Channel) -> HTTPUpstream {
+        ServiceUpstream(channel, pool: pool, dialer: dialer, moves: moves, slots: slots, reuse: reuse, queue: queue)
+    }
+
+    private func dialFailed(_ error: DialError) {
+        reuse.mayHaveRestarted()
+        let isFull = error.followsAccept && queue.hasOthers
+        if !isFull { note(isUnreachable: true, reason: error.description) }
     }
 
     private func connect(tls: TLSTarget?, completion: @escaping (Result<Channel, DialError>) -> Void) -> ChannelDial {
@@ -212,13 +222,24 @@ final class HTTPService: TunnelService, ChecksVisitors {
                 if interval > .zero { stream.setKeepAlive(idle: interval, interval: interval, count: 3, userTimeout: .zero) }
             }, completion: { [weak self] result in
                 switch result {
-                case .failure(let error): self?.note(isUnreachable: true, reason: error.description)
+                case .failure(let error): self?.dialFailed(error)
                 case .success:
                     handshake?.answered()
                     self?.note(isUnreachable: false)
                 }
                 completion(result)
             })
+    }
+}
+
+extension DialError {
+    /// Whether the service has accepted the connection, and then ended it.
+    fileprivate var followsAccept: Bool {
+        switch self {
+        case .insecure: true
+        case .failed(let error): error.isPeerGone
+        case .unresolved, .timedOut, .proxy, .refused: false
+        }
     }
 }
 
@@ -230,17 +251,17 @@ private final class ServiceUpstream: HTTPUpstream {
     private let dialer: Dialer
     private let unreadBytesMax: UInt32?
     private let slots: SlotWatch?
-    private let reuse: ReuseWatch?
+    private let reuse: ReuseWatch
+    private let queue: SlotQueue
     /// The exchanges that ended well on it.
     private var answers = 0
-    /// Set if the service may have left the request's body unread. It would take that body for the next visitor's request.
-    var bodyRefusal: BodyRefusal?
-    /// Whether its request could not have been sent again.
-    var carriesUnrepeatable = false
+    /// What follows the current request.
+    var ending = BodyMachine.Decision.keep
 
-    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?, reuse: ReuseWatch?) {
+    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?, reuse: ReuseWatch, queue: SlotQueue) {
         self.slots = slots
         self.reuse = reuse
+        self.queue = queue
         self.dialer = dialer
         unreadBytesMax = dialer.unreadBytesMax
         self.moves = moves
@@ -266,18 +287,23 @@ private final class ServiceUpstream: HTTPUpstream {
     override func closedWhileIdle() { closedByService() }
 
     func closedByService() {
-        if answers == 1, !isDedicated { reuse?.closedByService(idleSince: idleSince) }
+        reuse.mayHaveRestarted()
+        if answers == 1, !isDedicated { reuse.closedByService(idleSince: idleSince) }
+    }
+
+    override func endsAfterRequest(hasBody: Bool) -> Bool { ending != .keep }
+
+    /// A waiting request must not dial before the slot is free.
+    override func awaitsAnnouncedClose() -> Bool {
+        guard ending == .awaitClose || !queue.isEmpty else { return false }
+        queue.awaitClose(of: takeChannel())
+        return true
     }
 
     override func becameIdle() {
         answers += 1
-        if answers > 1 { reuse?.note(.secondAnswer) }
+        if answers > 1 { reuse.note(.secondAnswer) }
         if isOutdated || hasShrunkBuffer { return giveUp() }
-        // A login belongs to its connection, which no other visitor gets.
-        if !isDedicated, let reuse {
-            if let refusal = bodyRefusal.take() { reuse.end(self, after: refusal) }
-            if isIdle, carriesUnrepeatable { reuse.endIfSurplus(self) }
-        }
         slots?.check()
     }
 }
@@ -299,12 +325,20 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var link: LinkGate?
     /// Why the service is unreachable, while the answer waits for the rest of an inspected body.
     private var delayedError: DialError?
-    /// The HTTP/1.1 connection that has the current request, if that has a body and the service has no TLS.
-    private var bodyCarrier: ServiceUpstream?
+    /// Where the current request stands in its service's `SlotQueue`.
+    private var place = Place.outside
+    /// Whether the current request has waited there. It does so only once, so that its last run is left for another agent.
+    private var wasTurnedAway = false
+    /// Set while a probe has the current request's connection.
+    private var awaitsProbe = false
     /// The request at hand was sent over a connection that had served others before.
     private var usedKeptConnection = false
     /// How often an HTTP/2 service may refuse one request.
     private static let refusalsMax = 8
+
+    private enum Place {
+        case outside, holding, waiting
+    }
 
     init(_ service: HTTPService, _ stream: consuming IncomingStream) {
         listener = service
@@ -391,6 +425,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     private func sendToService(alone: Bool = false) {
+        if place != .holding { service.queue.enter() }
+        place = .holding
         if let dedicated, dedicated.isIdle {
             usedKeptConnection = true
             return proceed(with: dedicated)
@@ -404,12 +440,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         service.http2.open(for: self, isShared: isShared) { [self] outcome in
             switch outcome {
             case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))
-            case .http1(let channel?):
-                let upstream = ServiceUpstream(
-                    channel, pool: service.pool, dialer: service.dialer, moves: service.moves, slots: service.slots, reuse: service.reuse)
-                send(over: upstream)
+            case .http1(let channel?): send(over: service.upstream(over: channel))
             case .http1(nil): if isRouting { sendOverHTTP1() }
-            case .failed(let error): if isRouting { unreachable(error) }
+            case .failed(let error): if isRouting { dialFailed(error) }
             }
         }
     }
@@ -420,16 +453,30 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     private func begin(on upstream: HTTPUpstream) {
+        guard let upstream = upstream as? ServiceUpstream else { return proceed(with: upstream) }
         let hasBody = head.isChunked || head.contentLength ?? 0 > 0
-        bodyCarrier = hasBody && !service.context.settings.isServiceSecure ? upstream as? ServiceUpstream : nil
-        (upstream as? ServiceUpstream)?.carriesUnrepeatable = isUnrepeatable
-        proceed(with: upstream)
+        upstream.ending = hasBody || !head.method.isIdempotent ? service.reuse.decide() : .keep
+        if upstream.ending == .probe { probe(over: upstream) } else { proceed(with: upstream) }
+    }
+
+    /// Lends the request's connection to the probe, and takes another afterwards.
+    private func probe(over upstream: HTTPUpstream) {
+        var host = context.settings.hostHeader
+        if host.isEmpty, let range = head.hostRange { host = withHeadBytes { [UInt8](copying: $0.extracting(range)) } }
+        if host.isEmpty { host = context.settings.missingHost }
+        awaitsProbe = true
+        service.reuse.probe(over: upstream.takeChannel(), ProbeMachine(pathPrefix: context.settings.targetPrefix, host: host)) { [self] in
+            guard awaitsProbe else { return }
+            awaitsProbe = false
+            slotWait = nil
+            sendToService()
+        }
     }
 
     private var isUnrepeatable: Bool { !head.method.isIdempotent || hasLongBody }
 
     private func sendOverHTTP1() {
-        if isUnrepeatable, service.reuse?.permitsReuse() == false { return proceedWithNewConnection() }
+        if isUnrepeatable, service.settings.keepsSurplus, !service.reuse.permitsReuse() { return proceedWithNewConnection() }
         // A long body can't be sent again when a kept connection turns out to be dead.
         let isFresh = service.pool.next.map { context.loop.now - $0.idleSince < HTTPUpstream.doubtAfter } ?? false
         if head.method.isIdempotent || !hasLongBody || isFresh, runs < RunCount.max - 1, let kept = service.pool.take() {
@@ -447,8 +494,41 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             case .success(let upstream):
                 if isRouting, !service.context.settings.isServiceSecure { slotWait = service.slots?.beginWait() }
                 send(over: upstream)
-            case .failure(let error): if isRouting { unreachable(error) }
+            case .failure(let error): if isRouting { dialFailed(error) }
             }
+        }
+    }
+
+    private func dialFailed(_ error: DialError) {
+        if error.followsAccept { return turnedAway { $0.unreachable(error) } }
+        leaveQueue(freesSlot: false)
+        unreachable(error)
+    }
+
+    /// A new connection has ended unanswered. If the service has others, it is probably full, and the request waits for one of those.
+    private func turnedAway(otherwise fail: @escaping (ServiceConnection) -> Void) {
+        slotWait = nil
+        guard service.queue.hasOthers, !wasTurnedAway, runs < RunCount.max - 1 else {
+            leaveQueue(freesSlot: false)
+            return fail(self)
+        }
+        wasTurnedAway = true
+        place = .waiting
+        service.metrics.slotWaits += 1
+        service.queue.wait(self) { [self] hasSlot in
+            place = .outside
+            if hasSlot { sendToService() } else { fail(self) }
+        }
+        service.queue.leave(freesSlot: false)
+    }
+
+    private func leaveQueue(freesSlot: Bool) {
+        let left = place
+        place = .outside
+        switch left {
+        case .outside: break
+        case .holding: service.queue.leave(freesSlot: freesSlot)
+        case .waiting: service.queue.cancel(self)
         }
     }
 
@@ -490,19 +570,32 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     /// new connection.
     override func upstreamFailed(_ failure: UpstreamFailure) -> Bool {
         if case .broke(_, let stale as ServiceUpstream) = failure { stale.closedByService() }
-        guard case .broke(isRepeatable: true, let stale) = failure else { return false }
+        guard case .broke(let isRepeatable, let stale) = failure else { return false }
+        service.reuse.mayHaveRestarted()
+        guard isRepeatable else {
+            leaveQueue(freesSlot: stale != nil)
+            return false
+        }
         if let stream = stale?.channel as? HTTP2Channel, summary.attempts < (stream.wasRefused ? Self.refusalsMax : 2) {
             sendToService(alone: !stream.wasRefused)
         } else if usedKeptConnection {
             proceedWithNewConnection()
+        } else if stale == nil {
+            turnedAway { $0.respondDropped() }
         } else {
-            // Another agent may have more luck.
-            respondUnreached(HTTPError(status: 502, reason: "upstream unreachable", cause: .serviceDisconnected))
+            respondDropped()
         }
         return true
     }
 
-    override func happened(_ event: HTTPEvent) { if event == .becameStream { owner.becameRaw() } }
+    /// Another agent may have more luck.
+    private func respondDropped() { respondUnreached(HTTPError(status: 502, reason: "upstream unreachable", cause: .serviceDisconnected)) }
+
+    override func happened(_ event: HTTPEvent) {
+        guard event == .becameStream else { return }
+        leaveQueue(freesSlot: false)
+        owner.becameRaw()
+    }
 
     override func willRespond(status: Int, head: borrowing Head, bytes: Span<UInt8>) {
         log.noteResponse(head, bytes)
@@ -510,7 +603,6 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture?.setHead(bytes, of: .response)
         // The agent's own answers have no first byte.
         guard summary.firstByte != nil else { return }
-        bodyCarrier?.bodyRefusal = BodyRefusal(status: status)
         if listener.settings.suggestsRewrite { adviseOnHost(status) }
         if let wait = slotWait.take() {
             wait.answered()
@@ -543,7 +635,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     override func exchangeFinished() {
         slotWait = nil
-        bodyCarrier = nil
+        awaitsProbe = false
+        wasTurnedAway = false
+        leaveQueue(freesSlot: dedicated == nil)
         _ = HeldBody.cancel(self)
         link.take()?.finished(self)
         warnOfRefusedResponse()
@@ -575,8 +669,10 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         link.take()?.finished(self)
         service.http2.cancel(for: self)
         slotWait = nil
+        awaitsProbe = false
         dial?.cancel()
         dial = nil
+        leaveQueue(freesSlot: true)
         owner.remove(self)
     }
 }

@@ -58,9 +58,11 @@ final class EndpointMetrics {
     /// See `SlotMachine`.
     var slotsFreed: UInt64 = 0
     var slotLimitHits: UInt64 = 0
-    /// See `ReuseWatch`.
-    var serviceResets: UInt64 = 0
-    var keptAfterRefusal: UInt64 = 0
+    /// See `SlotQueue`.
+    var slotWaits: UInt64 = 0
+    /// See `BodyProbe`.
+    var probesPassed: UInt64 = 0
+    var probesFailed: UInt64 = 0
 
     init(endpoint: String) {
         self.endpoint = endpoint
@@ -123,10 +125,12 @@ enum AgentMetricsText {
         for endpoint in endpoints { metrics.value(endpoint.slotsFreed, [("endpoint", endpoint.endpoint)]) }
         metrics.family("piko_agent_idle_closes_delayed_total", .counter, "Times that the rate limit delayed closing an idle connection.")
         for endpoint in endpoints { metrics.value(endpoint.slotLimitHits, [("endpoint", endpoint.endpoint)]) }
-        metrics.family("piko_agent_idle_resets_total", .counter, "Idle connections to the service that were reset to spare local ports.")
-        for endpoint in endpoints { metrics.value(endpoint.serviceResets, [("endpoint", endpoint.endpoint)]) }
-        metrics.family("piko_agent_kept_after_refusal_total", .counter, "Connections kept in a flood of refused request bodies.")
-        for endpoint in endpoints { metrics.value(endpoint.keptAfterRefusal, [("endpoint", endpoint.endpoint)]) }
+        metrics.family("piko_agent_slot_waits_total", .counter, "Requests that a full service turned away, and that waited for a connection.")
+        for endpoint in endpoints { metrics.value(endpoint.slotWaits, [("endpoint", endpoint.endpoint)]) }
+        metrics.family("piko_agent_probes_passed_total", .counter, "Probes after which a busy service kept its connections after bodies.")
+        for endpoint in endpoints { metrics.value(endpoint.probesPassed, [("endpoint", endpoint.endpoint)]) }
+        metrics.family("piko_agent_probes_failed_total", .counter, "Probes after which each body still ended its connection.")
+        for endpoint in endpoints { metrics.value(endpoint.probesFailed, [("endpoint", endpoint.endpoint)]) }
     }
 
     /// Appends the metrics of the listeners' connections to the server.

@@ -557,7 +557,7 @@ extension HTTPConnection {
             expectAnotherLongBody(from: upstream)
             upstream.release()
         } else if isWhole {
-            upstream.close()
+            upstream.closeAfterResponse()
         } else {
             upstream.discard()
         }

@@ -39,6 +39,7 @@ open class HTTPUpstream: ChannelDelegate {
     final var head = Head()
     public fileprivate(set) final var idleSince = Instant(nanoseconds: 0)
     private final var isDead = false
+    private final var hasPeerEnded = false
     /// Whether it had been idle for so long that it may have died unnoticed.
     fileprivate final var isDoubtful = false
     /// What had gone out before the request.
@@ -88,16 +89,19 @@ open class HTTPUpstream: ChannelDelegate {
     /// A pool keeps one such connection beyond its idle timeout.
     open var isReserve: Bool { false }
 
-    /// Whether a request with a body must be the connection's last one, and say so.
-    open var endsAfterBody: Bool { false }
+    /// Whether the request that goes out must be the connection's last one.
+    open func endsAfterRequest(hasBody: Bool) -> Bool { false }
+
+    /// A whole response has announced a close that has yet to arrive. True: the subclass has taken the channel.
+    open func awaitsAnnouncedClose() -> Bool { false }
 
     /// What the exchange's request says about the connection. A connection that announces its close is not used again.
     final func announce(for exchange: borrowing Exchange) -> ConnectionMode {
-        if exchange.wantsUpgrade { return .upgrade }
         let hasBody = exchange.framing != .none && exchange.framing != .length(0)
-        guard hasBody, endsAfterBody, !isDedicated else { return .keepAlive }
-        retires = true
-        return .close
+        let isLast = endsAfterRequest(hasBody: hasBody) && !isDedicated
+        if isLast { retires = true }
+        if exchange.wantsUpgrade { return .upgrade }
+        return isLast ? .close : .keepAlive
     }
 
     /// Whether it waits for an exchange.
@@ -153,13 +157,6 @@ open class HTTPUpstream: ChannelDelegate {
         if isIdle { close() }
     }
 
-    /// Ends a waiting connection with a reset.
-    public final func resetIfIdle() {
-        guard isIdle else { return }
-        pool?.remove(self)
-        discard()
-    }
-
     /// Ends an exchange in good order: the connection waits for the next one.
     final func release() {
         if isDedicated, let connection { idleSince = connection.context.loop.now }
@@ -186,7 +183,14 @@ open class HTTPUpstream: ChannelDelegate {
         ended()
     }
 
-    /// Ends the connection after a whole response.
+    /// Ends the connection after a whole response that leaves it unfit for another.
+    final func closeAfterResponse() {
+        let isCloseDue = !head.isPersistent && !hasPeerEnded && !isDead
+        if isCloseDue, awaitsAnnouncedClose() { return }
+        close()
+    }
+
+    /// Ends the connection in good order.
     final func close() {
         connection = nil
         guard !isDead else { return }
@@ -229,6 +233,7 @@ open class HTTPUpstream: ChannelDelegate {
     public override final func streamPumped(_ stream: Stream) { connection?.responsePumped(from: self) }
 
     public override final func channelEnded(_ channel: Channel) {
+        hasPeerEnded = true
         guard let connection else {
             closedWhileIdle()
             pool?.remove(self)

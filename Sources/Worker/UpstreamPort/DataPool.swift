@@ -51,6 +51,8 @@ final class DataUpstream: HTTPUpstream {
         channel.write(preamble.span)
     }
 
+    override func endsAfterRequest(hasBody: Bool) -> Bool { hasBody && !traits.isHTTPListener }
+
     override func willHandOver() { keepAlive = .patient }
 
     /// The agent would only replace it, with a handshake for each worker that it tries.

@@ -9,6 +9,12 @@ import PikoTelemetry
 import PikoTransport
 import PikoWire
 
+extension AgentTraits {
+    /// Only our HTTP listeners offer gRPC, and only they are known to read every body. Behind any other stream, an unread body could
+    /// become the next visitor's request. Go's HTTP server also cuts responses to bodies, unless the request says `Connection: close`.
+    var isHTTPListener: Bool { contains(.carriesGRPC) }
+}
+
 /// A stream of a tunnel that serves one request after another.
 private final class TunnelUpstream: HTTPUpstream {
     private weak var tunnel: Tunnel?
@@ -20,8 +26,7 @@ private final class TunnelUpstream: HTTPUpstream {
         super.init(channel, pool: tunnel.pool)
     }
 
-    /// Without `Connection: close`, Go's HTTP server closes a request's body when the response starts, which can cut that response.
-    override var endsAfterBody: Bool { tunnel?.origin.isOurs == false }
+    override func endsAfterRequest(hasBody: Bool) -> Bool { hasBody && tunnel?.traits.isHTTPListener != true }
 
     /// A request that waits for a stream may have this one.
     override func becameIdle() {

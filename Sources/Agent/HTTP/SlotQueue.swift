@@ -1,0 +1,74 @@
+// Holds the requests that a full service has turned away, until one of its connections is free.
+//
+// A small device takes about eight connections, and closes further ones unanswered. That is enough for a browser's six over HTTP/1.1,
+// but over HTTP/2 a browser asks for all of a page's files at once.
+
+internal import PikoBase
+internal import PikoReactor
+internal import PikoTransport
+
+/// Counts who holds a slot at one service, and passes each free slot to the request that has waited longest.
+final class SlotQueue {
+    /// The waiting requests give up when no slot has come free for this long. Event streams can hold theirs for ever.
+    private static let patience = Duration.seconds(5)
+    private static let closesMax = 256
+
+    private let loop: Loop
+    private let pool: UpstreamPool
+    private var waiting: [(owner: ObjectIdentifier, resume: (_ hasSlot: Bool) -> Void)] = []
+    private var timer: CallbackTimer?
+    /// The requests that are dialing or have a connection.
+    private var requests = 0
+    /// The connections that the service is about to close.
+    private var closes = 0
+
+    init(_ loop: Loop, pool: UpstreamPool) {
+        self.loop = loop
+        self.pool = pool
+        timer = CallbackTimer(loop) { [unowned self] in giveUp() }
+    }
+
+    var isEmpty: Bool { waiting.isEmpty }
+
+    /// Whether the service has other connections than that of the request at hand.
+    var hasOthers: Bool { requests > 1 || closes > 0 || pool.count > 0 }
+
+    func enter() { requests += 1 }
+
+    /// `freesSlot`: false if the service has not accepted the request's connection.
+    func leave(freesSlot: Bool) {
+        requests -= 1
+        guard !waiting.isEmpty else { return }
+        // A connection that is still closing passes its slot on later.
+        if pool.count > 0 || freesSlot && closes == 0 { return resumeFirst() }
+        if requests == 0, closes == 0 { giveUp() }
+    }
+
+    /// `resume` runs once, unless the owner cancels. The owner must leave next, which may run it at once.
+    func wait(_ owner: AnyObject, resume: @escaping (_ hasSlot: Bool) -> Void) {
+        if waiting.isEmpty { timer?.schedule(after: Self.patience) }
+        waiting.append((ObjectIdentifier(owner), resume))
+    }
+
+    func cancel(_ owner: AnyObject) { waiting.removeAll { $0.owner == ObjectIdentifier(owner) } }
+
+    /// Lets the service close the channel first.
+    func awaitClose(of channel: Channel) {
+        guard closes < Self.closesMax else { return channel.close() }
+        closes += 1
+        let wait = CloseWait(loop, for: channel) { [self] in
+            closes -= 1
+            if !waiting.isEmpty { resumeFirst() }
+        }
+        wait.start()
+    }
+
+    private func resumeFirst() {
+        timer?.schedule(after: Self.patience)
+        waiting.removeFirst().resume(true)
+    }
+
+    private func giveUp() {
+        while !waiting.isEmpty { waiting.removeFirst().resume(false) }
+    }
+}
