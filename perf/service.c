@@ -5,6 +5,7 @@
 //
 // GET /small           a response of 13 bytes, kept alive
 // POST /small          the same, after a body of POST_BYTES
+// OPTIONS /PATH        the same, after any chunked body, so that it passes the agent's probe
 // GET /bytes/N         N bytes of the pattern (pattern.h), 16 MiB at most
 // GET /slow/PATH       answers as for /PATH, after a random 0 to 10 ms
 // GET /echo, /sink, /source with "Upgrade:" answers 101; then the connection is bytes: sent back; counted and checked, and at
@@ -41,6 +42,7 @@ struct connection {
     enum mode mode;
     bool close_after;       // after what is queued
     bool input_ended;
+    bool skips_chunks;      // the input is a chunked body that has been answered
     bool waits_writable;
     uint32_t input_count;   // bytes of `input`: a head that is not complete, or what an echo could not send yet
     char output_head[256];  // unsent: output_head[head_sent ..< head_count], then the pattern body_sent ..< body_count
@@ -102,7 +104,8 @@ static int flush_output(struct connection *connection) {
 
 // One request of which `length` bytes are the head, ended by a zero. False: nothing that we serve.
 static bool answer_request(struct connection *connection, char *head) {
-    if (strncmp(head, "GET /", 5) != 0 && strncmp(head, "POST /", 6) != 0) return false;
+    if (strncmp(head, "GET /", 5) != 0 && strncmp(head, "POST /", 6) != 0 && strncmp(head, "OPTIONS /", 9) != 0) return false;
+    connection->skips_chunks = head[0] == 'O' && strcasestr(head, "\r\nTransfer-Encoding: chunked") != NULL;
     const char *path = strchr(head, '/');
     if (strncmp(path, "/slow/", 6) == 0) {
         path += 5;
@@ -136,6 +139,19 @@ static bool answer_request(struct connection *connection, char *head) {
     return true;
 }
 
+// Drops the input up to the end of a chunked body, whose data must not look like that end. False: the end is still to come.
+static bool skip_chunks(struct connection *connection) {
+    static const char mark[] = "\r\n0\r\n\r\n";
+    const uint32_t length = sizeof mark - 1;
+    if (connection->input_count < length) return false;
+    const char *found = memmem(connection->input, connection->input_count, mark, length);
+    uint32_t used = found != NULL ? (uint32_t)(found - connection->input) + length : connection->input_count - length;
+    connection->input_count -= used;
+    memmove(connection->input, connection->input + used, connection->input_count);
+    connection->skips_chunks = found == NULL;
+    return found != NULL;
+}
+
 // Echoes what is in `input`, sinks, or answers the requests in it. -1: ended; 0: the socket is full; 1: more may be read.
 static int process_input(struct connection *connection) {
     while (connection->input_count > 0) {
@@ -153,6 +169,10 @@ static int process_input(struct connection *connection) {
             continue;
         }
         if (connection->mode == MODE_SOURCE) return -1;
+        if (connection->skips_chunks) {
+            if (!skip_chunks(connection)) return 1;
+            continue;
+        }
         // The load's TLS ClientHello is one record of under 256 bytes.
         if (connection->input[0] == 22) {
             if (connection->input_count < 5) return 1;

@@ -119,9 +119,12 @@ def http_small(options):
 def http_post(options):
     def measure(bench, system):
         return loads.figures(*loads.wrk(bench, system, "/small", 64, options.seconds, loads.SMALL_BYTES, "POST"))
-    return Scenario("http-post", "only POSTs of 512 bytes, with max_idle_conns: auto",
+
+    def warm(bench, system):
+        loads.wrk(bench, system, "/small", 64, 1, loads.SMALL_BYTES, "POST")
+    return Scenario("http-post", "only POSTs of 512 bytes, to a service that passes the probe, with max_idle_conns: auto",
                     [f"piko-{transport}-pooled" for transport in options.transports],
-                    [Variant("64 connections", measure, check=measure)], HTTP_COLUMNS, ["cpu_us", "agent_us", "rate"])
+                    [Variant("64 connections", measure, check=warm)], HTTP_COLUMNS, ["cpu_us", "agent_us", "rate"])
 
 
 def http2(options):
