@@ -13,6 +13,15 @@ public enum PrivateResponse {
         if edits.fields.isEmpty { edits.fields = field } else { edits.fields += field }
     }
 
+    /// Whether some caches obey that field in place of `Cache-Control`: nginx, Akamai, Fastly, and those of RFC 9213.
+    static func isOverridden(by field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
+        let targeted: StaticString = "-cache-control"
+        return equalsIgnoringCase(bytes, field.name.suffix(targeted.utf8CodeUnitCount), targeted)
+            || equalsIgnoringCase(bytes, field.name, "x-accel-expires")
+            || equalsIgnoringCase(bytes, field.name, "surrogate-control")
+            || equalsIgnoringCase(bytes, field.name, "edge-control")
+    }
+
     /// Whether an agent has marked the response already.
     public static func isMarked(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
         guard head.contains(.cacheControl) else { return false }
