@@ -82,13 +82,15 @@ public struct ResponseRewrite: Sendable {
     public var droppedCookies: [Int] = []
     /// Any other fields to leave out, in the same way and in ascending order.
     public var droppedFields: [Int] = []
+    /// Whether the fields that would override `Cache-Control: private` are left out (`PrivateResponse`).
+    public var isPrivate = false
     /// Whether `x-piko-cause` is passed on. The next worker or node trusts it.
     public var keepsCause = true
 
     public init() {}
 
     /// Whether any field is added or left out.
-    public var changesFields: Bool { !fields.isEmpty || !droppedCookies.isEmpty || !droppedFields.isEmpty }
+    public var changesFields: Bool { !fields.isEmpty || !droppedCookies.isEmpty || !droppedFields.isEmpty || isPrivate }
 }
 
 /// Writes heads that came from one side for the other side.
@@ -161,6 +163,7 @@ public enum HeadWriter {
         let restores = rewrite.hostRestoration != nil || rewrite.strippedPrefix != nil
         copyFields(head, bytes, without: rewrite.droppedFields, into: &output) { field in
             switch field.known {
+            case .other where rewrite.isPrivate: !field.isConnectionNamed && !PrivateResponse.isOverridden(by: field, bytes)
             case .other: !field.isConnectionNamed
             // A word between nodes, which no service may say.
             case .contentLength, .xPikoNode: false
