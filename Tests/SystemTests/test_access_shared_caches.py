@@ -8,27 +8,32 @@ import pytest
 
 from clusters import endpoints
 from peer import agent as agents
-from peer import http1
+from peer import http1, http2
 from peer.http1 import wait_until
 from programs import SLOW
 from support.login_site import APP, logged_in, provider, site  # noqa: F401
 from support.logins import CLUSTER_KEY, STAFF, Browser
+from support.python_client import PythonLaptop
 from support.rules import NEAR, ask, rules
 from support.tenants import KEYS, agent, of  # noqa: F401
 from support.tokens import SECRET, bearer, token
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
-SHARED = ["public, max-age=60"]
-PRIVATE = [*SHARED, "private"]
+# Some caches prefer these to Cache-Control.
+OVERRIDES = ["X-Accel-Expires", "surrogate-control", "Edge-Control", "CDN-Cache-Control", "Cloudflare-CDN-CACHE-CONTROL"]
+SHARED = ["public, max-age=60", *OVERRIDES]
+PRIVATE = [SHARED[0], "private"]
 
 
 def cacheable():
-    return agents.Recorder(lambda _: http1.response(headers=[("Cache-Control", SHARED[0])]))
+    headers = [("Cache-Control", SHARED[0]), *((name, "60") for name in OVERRIDES), ("X-Accel-Buffering", "no")]
+    return agents.Recorder(lambda _: http1.response(headers=headers))
 
 
 def caching(answer):
-    assert answer.status == 200, answer
-    return answer.all("cache-control")
+    """The values of Cache-Control, and then the names of the overrides."""
+    assert (answer.status, answer.get("x-accel-buffering")) == (200, "no"), answer
+    return answer.all("cache-control") + [name for name in OVERRIDES if answer.has(name.lower())]
 
 
 def test_each_rule_at_each_node(clusters, tunnel):
@@ -39,7 +44,7 @@ def test_each_rule_at_each_node(clusters, tunnel):
         "plain": ({"timeout": "1m"}, SHARED),
         "denying": ({"access": {"deny": ["192.0.2.1"]}}, SHARED),
         "everybody": ({"access": {"allow": ["0.0.0.0/0", "::/0"]}}, SHARED),
-        "chosen": ({"access": NEAR, "response_headers": {"set": {"cache-control": "max-age=5"}}}, ["max-age=5"]),
+        "chosen": ({"access": NEAR, "response_headers": {"set": {"cache-control": "max-age=5"}}}, ["max-age=5", *OVERRIDES]),
     }
     port = {"auth": {"hmac_secret_key": SECRET}, "access": {"allow": ["127.0.0.0/8"]}, "public_url": "https://*.piko.test"}
     config = rules(*({"match": name, **rule} for name, (rule, _) in cases.items()), proxy=port)
@@ -96,3 +101,24 @@ def test_an_agents_guards(new_node, program, service, tmp_path, transport):
     for name, (_, expected) in cases.items():
         one.wait_log("^connected", **{"endpoint-id": name})
         assert caching(ask(node, name, headers=headers)) == expected, name
+
+
+def test_the_python_clients_password(new_node, service, tmp_path, transport):
+    node, port = new_node(workers=1), service(cacheable()).port
+    with PythonLaptop(tmp_path) as laptop:
+        laptop.start("http", "guarded", port, "--basic-auth", "ada:a-long-password", "--connect.url", node.upstream_url)
+        laptop.start("http", "open", port, "--connect.url", node.upstream_url)
+        assert caching(ask(node, "guarded", headers=bearer("ada:a-long-password"))) == PRIVATE
+        assert caching(ask(node, "open")) == SHARED
+
+
+def test_each_response_of_a_connection_is_judged_alone(new_node, tunnel):
+    """The agent of "marked" says private itself, but leaves the overrides in."""
+    node = new_node(workers=1, config=rules({"match": "office", "access": NEAR}, {"match": "marked", "access": NEAR}))
+    tunnel(node, cacheable(), name="office")
+    tunnel(node, cacheable(), name="open")
+    tunnel(node, agents.Recorder(lambda _: http1.response(headers=[("Cache-Control", "private"), (OVERRIDES[0], "60")])), name="marked")
+    with http1.Connection(node.proxy, timeout=30 * SLOW) as client, http2.Peer(node.proxy) as peer:
+        for name, has_overrides in ("office", False), ("open", True), ("marked", False), ("open", True):
+            assert client.request(host=f"{name}.piko.test").has("x-accel-expires") == has_overrides, name
+            assert (peer.request(http2.head(f"{name}.piko.test")).get("x-accel-expires") is not None) == has_overrides, name

@@ -9,8 +9,14 @@ public enum PrivateResponse {
     private static let field = Array("Cache-Control: private\r\n".utf8)
 
     public static func mark(_ edits: inout ResponseRewrite) {
+        edits.isPrivate = true
         // Sharing the constant saves an allocation.
         if edits.fields.isEmpty { edits.fields = field } else { edits.fields += field }
+    }
+
+    /// The same for a response that an agent may have marked already. An older agent leaves the other caching fields in it.
+    public static func mark(_ edits: inout ResponseRewrite, of head: borrowing Head, _ bytes: Span<UInt8>) {
+        if isMarked(head, bytes) { edits.isPrivate = true } else { mark(&edits) }
     }
 
     /// Whether some caches obey that field in place of `Cache-Control`: nginx, Akamai, Fastly, and those of RFC 9213.
@@ -22,8 +28,7 @@ public enum PrivateResponse {
             || equalsIgnoringCase(bytes, field.name, "edge-control")
     }
 
-    /// Whether an agent has marked the response already.
-    public static func isMarked(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
+    private static func isMarked(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
         guard head.contains(.cacheControl) else { return false }
         for field in head.fields where field.known == .cacheControl && !field.isConnectionNamed {
             if equalsIgnoringCase(bytes, field.value, "private") { return true }

@@ -18,6 +18,7 @@ from ._server import URL
 from ._session import Stream
 
 DIAL_SECONDS = 10
+CACHE_OVERRIDE = re.compile("x-accel-expires|surrogate-control|edge-control|.*-cache-control", re.IGNORECASE)
 KEY_FIELD = "x-piko-password"
 CHALLENGE = ("WWW-Authenticate", 'Basic realm="piko", charset="UTF-8"')
 
@@ -117,7 +118,7 @@ class HTTPService(TCPService):
         if response.status >= 200:
             response.fields.append(("Connection", "close"))
             if self._credentials:
-                response.fields.append(("Cache-Control", "private"))
+                keep_private(response)
         if self._host:
             restore_host(response, self._host, request.get("Host"))
         elif self._advice.is_due(request, response.status):
@@ -125,6 +126,12 @@ class HTTPService(TCPService):
             log.warning(
                 "The service answered %d. If it is a development server that refuses its public name, %s. "
                 "The service may then trust every visitor as local, so add a guard such as --basic-auth.", response.status, remedy)
+
+
+def keep_private(response: Head) -> None:
+    """Keeps a response out of shared caches, also of those that prefer a header of their own to Cache-Control."""
+    response.fields = [(name, value) for name, value in response.fields if not CACHE_OVERRIDE.fullmatch(name)]
+    response.fields.append(("Cache-Control", "private"))
 
 
 class Exchange:
@@ -196,5 +203,5 @@ class Exchange:
         self._is_upgraded = response.status == 101
         self._has_status.set()
         # Queries often hold secrets.
-        log.info("%d %s %s", response.status, self._method[:20], printable(self._target.partition("?")[0][:200]))
+        log.info("%d %s %s", response.status, self._method[:20], printable(re.split("[?;]", self._target)[0][:200]))
         await self._stream.write(bytes(response))

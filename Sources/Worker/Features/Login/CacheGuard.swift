@@ -11,7 +11,7 @@ enum CacheGuard {
     static func check(_ head: borrowing Head, _ bytes: Span<UInt8>, for client: ProxyConnection) {
         guard hasPassedTenantsGuard(client) || hasPassedRule(client) else { return }
         guard client.request.origin.needsAdmission, client.request.visit?.policy.decidesCaching != true else { return }
-        if !PrivateResponse.isMarked(head, bytes) { PrivateResponse.mark(&client.responseEdits) }
+        PrivateResponse.mark(&client.responseEdits, of: head, bytes)
     }
 
     private static func hasPassedTenantsGuard(_ client: ProxyConnection) -> Bool {
