@@ -1,4 +1,4 @@
-// A request as one short line for a person at a terminal: what was asked, what came of it, and why it failed. The full line, with all headers, is
+// A request as one short line for a person at a terminal: what was asked, what came of it, and why it failed. The full line, with its headers, is
 // for machines.
 
 public import PikoBase
@@ -27,14 +27,12 @@ public struct BriefRequest: Sendable {
 }
 
 extension LogLine {
-    /// Adds the short form of a request. `target`: the path, whose query is left out.
+    /// Adds the short form of a request.
     mutating func brief(_ request: BriefRequest, method: Span<UInt8>, host: Span<UInt8>, target: Span<UInt8>) {
-        var end = 0
-        while end < target.count, target[end] != 0x3f { end += 1 }
         word("\(request.status)".utf8Span.span)
         word(method)
         word(host)
-        word(target.extracting(0..<end), isJoined: true)
+        word(target.extracting(LoggedPath.range(in: target)), isJoined: true)
         let duration = GoDuration.text(request.roundedDuration)
         word(duration.span)
         if !request.endpoint.isEmpty { field("endpoint-id", request.endpoint) }

@@ -19,7 +19,7 @@ struct CombinedLine: ~Copyable {
     private static let valueBytesMax = 1_024
     private static let methodBytesMax = 64
 
-    /// Makes the line, its newline included. The queries of the target and of the referring page are left out.
+    /// Makes the line, its newline included.
     mutating func fill(_ entry: CombinedEntry, method: Span<UInt8>, target: Span<UInt8>, referer: Span<UInt8>, userAgent: Span<UInt8>) {
         buffer.removeAll()
         buffer.append(entry.client?.description ?? "-")
@@ -28,25 +28,20 @@ struct CombinedLine: ~Copyable {
         buffer.append("] \"" as StaticString)
         append(method, max: Self.methodBytesMax)
         buffer.append(" " as StaticString)
-        append(Self.withoutQuery(target), max: Self.valueBytesMax)
+        append(target.extracting(LoggedPath.range(in: target)), max: Self.valueBytesMax)
         buffer.append(" " as StaticString)
         buffer.append(entry.proto)
         buffer.append("\" " as StaticString)
         buffer.appendDecimal(UInt64(max(0, entry.status)))
         buffer.append(" " as StaticString)
         if entry.bytes == 0 { buffer.append("-" as StaticString) } else { buffer.appendDecimal(entry.bytes) }
-        appendQuoted(Self.withoutQuery(referer))
+        LoggedURL.withText(of: referer) { appendQuoted($0) }
         appendQuoted(userAgent)
         buffer.append("\n" as StaticString)
     }
 
     /// The finished line.
     func write(_ sink: LogSink, _ level: LogLevel, _ subsystem: Subsystem) -> Bool { sink.write(buffer.span, level, subsystem) }
-
-    @_lifetime(copy url)
-    private static func withoutQuery(_ url: Span<UInt8>) -> Span<UInt8> {
-        url.extracting(0..<PikoMemory.firstIndex(of: 0x3f, in: url, range: 0..<url.count))
-    }
 
     private mutating func appendQuoted(_ value: Span<UInt8>) {
         buffer.append(" \"" as StaticString)

@@ -1,4 +1,4 @@
-// Guesses from a header's name whether its value is secret. The access log asks for every header, so nothing here allocates.
+// Guesses from a header's name whether its value is secret. A log of all headers asks for each of them, so nothing here allocates.
 
 import PikoMemory
 import PikoText
@@ -12,7 +12,16 @@ public enum HeaderContent: Sendable {
     case unknown
 
     public init(name: Span<UInt8>) {
-        self = CommonHeader(name)?.content ?? Self.byWords(name) ?? Self.byEnding(name) ?? .unknown
+        if Self.onlySoundsSecret(name) {
+            self = .harmless
+        } else {
+            self = DefaultHeader(name)?.content ?? Self.byWords(name) ?? Self.byEnding(name) ?? .unknown
+        }
+    }
+
+    private static func onlySoundsSecret(_ name: Span<UInt8>) -> Bool {
+        @inline(__always) func named(_ word: StaticString) -> Bool { equalsIgnoringCase(name, name.indices, word) }
+        return named("idempotency-key") || named("sec-websocket-key") || named("access-control-allow-credentials")
     }
 
     /// These words count only at the end: `X-Auth` is secret, but `X-Auth-User` is not.
@@ -53,13 +62,19 @@ public enum HeaderContent: Sendable {
 
     var isSecret: Bool { self == .credential || self == .signature }
 
-    /// The part of a value that a log may show. A URL ends before its query or fragment.
+    /// Whether a log treats the value as a URL.
     @inline(__always)
-    func shownPart(of value: Range<Int>, in bytes: Span<UInt8>) -> Range<Int> {
-        if self == .harmless { return value }
+    func isURL(_ value: Span<UInt8>) -> Bool {
+        if self == .harmless { return false }
+        return self == .url || Self.has("/", in: value, at: 0) || Self.has("http", in: value, at: 0)
+    }
+
+    /// The part of a value that a log may show. Nil if that is not one piece.
+    @inline(__always)
+    func shownPart(of value: Range<Int>, in bytes: Span<UInt8>) -> Range<Int>? {
         let text = bytes.extracting(value)
-        guard self == .url || Self.has("/", in: text, at: 0) || Self.has("http", in: text, at: 0) else { return value }
-        return value.prefix(firstIndex(of: UInt8(ascii: "#"), in: text, range: LoggedPath.range(in: text)))
+        guard isURL(text) else { return value }
+        return LoggedURL(text).prefixCount.map { value.prefix($0) }
     }
 
     @inline(__always)

@@ -100,13 +100,14 @@ def test_a_visitors_address_counts_in_any_case(site, provider, tmp_path):  # noq
 
 
 def test_rules_hold_for_trailers_and_their_values_reach_no_log(clusters, real_agent, service):
-    nodes = clusters.start(2, workers=2, arguments=CLUSTER_KEY, config=rules(
+    all_headers = "access-log.request-headers.allow-list=*"
+    nodes = clusters.start(2, workers=2, arguments=[*CLUSTER_KEY, f"--proxy.{all_headers}"], config=rules(
         {"match": "app", "forward_auth": {"endpoint_id": "gate", "path": "/", "copy_headers": ["X-User"]},
          "request_headers": {"set": {"X-Pass": "hush-1", "User-Agent": "hush-2"}, "remove": ["X-Debug"]},
          "response_headers": {"set": {"X-Frame": "hush-3"}, "remove": ["X-Inner"]}}, proxy={"public_url": "http://*.piko.test"}))
     answer = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\nX-Inner: 1\r\nX-Frame: 1\r\ngrpc-status: 0\r\n\r\n"
     app, gate = agents.Recorder(lambda _: answer), agents.Recorder()
-    programs = [real_agent(nodes[0].upstream, "http", "app", service(app).port, *INSPECT, "--connect.transport", "mux"),
+    programs = [real_agent(nodes[0].upstream, "http", "app", service(app).port, *INSPECT, "--connect.transport", "mux", f"--{all_headers}"),
                 real_agent(nodes[0].upstream, "http", "gate", service(gate).port, "--access-log.format", "combined")]
     wait_until(lambda: len(endpoints(nodes[1], nodes[0].id) or ()) == 2, 10 * SLOW)
     trailers = forged([*RESERVED, "X-User", "x_user", "X-Pass", "X-Debug"])

@@ -134,7 +134,7 @@ def test_why_a_response_was_refused(node, tunnel, real_agent, service, host, end
 def test_access_log_headers(new_node, tunnel, host):
     node = new_node(arguments=["--proxy.access-log.request-headers.block-list", "authorization,cookie", "--proxy.access-log.response-headers.allow-list", "x-shown"])
     tunnel(node, agents.Recorder(lambda seen: response(headers=[("X-Shown", "yes"), ("X-Hidden", "no")], body=b"x")))
-    request(node.proxy, host=host, headers=[("Authorization", "Bearer planted"), ("Cookie", "planted"), ("X-Kept", "kept")])
+    request(node.proxy, host=host, headers=[("Authorization", "Bearer planted"), ("Cookie", "planted"), ("User-Agent", "kept")])
     line = wait_until(lambda: access_lines(node, status=200), what="the line")[0]
     assert "planted" not in node.log and "kept" in json.dumps(line["request"]["request_headers"])
     assert "yes" in json.dumps(line["request"]["response_headers"]) and "no" not in json.dumps(list(line["request"]["response_headers"].values()))

@@ -37,6 +37,12 @@ private final class OneLine: LogSink {
         #expect(line(client: "2001:db8::1").hasPrefix("2001:db8::1 - - ["))
     }
 
+    @Test(arguments: [";jsessionid=secret", "/.piko-link%23secret"])
+    func leavesCredentialsOut(_ ending: String) {
+        let text = line(target: Array("/a\(ending)".utf8), referer: Array("https://ada:secret@e.com/b\(ending)".utf8))
+        #expect(text.contains("GET /a") && text.contains("https://e.com/b") && !text.contains("secret"))
+    }
+
     @Test(arguments: [
         (#"a"b"#, #"a\"b"#), (#"a\"#, #"a\\"#), (#"\""#, #"\\\""#), ("a\nb\r\tc", #"a\nb\r\tc"#), ("\u{1b}[31m\u{0}\u{7f}", #"\x1b[31m\x00\x7f"#),
         ("é", #"\xc3\xa9"#), ("\u{2028}", #"\xe2\x80\xa8"#),

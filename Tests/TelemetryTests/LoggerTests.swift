@@ -175,17 +175,14 @@ private func object(_ line: String?) throws -> [String: Any] {
         return try #require(request["request_headers"] as? [String: [String]])
     }
 
-    /// Any list turns the short way for common headers off.
-    @Test(arguments: ["", "plain", "https://a/b?key=1#c", "a \"b\" \\ \u{e9}\t", String(repeating: "x", count: 1_100)])
-    func commonHeadersAreLoggedLikeAllOthers(value: String) throws {
+    private let all = HeaderFilter(allow: ["*"])
+
+    /// Any list turns the short way for the default headers off.
+    @Test(arguments: ["", "plain", "https://a/b?key=1#c", "//u@a/b;c", "a \"b\" \\ \u{e9}\t", String(repeating: "x", count: 1_100)])
+    func defaultHeadersAreLoggedLikeAllOthers(value: String) throws {
         let names = """
-            host date etag vary accept server origin cookie referer priority location sec-ch-ua forwarded user-agent connection
-            keep-alive set-cookie traceparent content-type x-request-id cache-control last-modified accept-ranges if-none-match
-            authorization content-length sec-fetch-dest sec-fetch-mode sec-fetch-site x-piko-forward sec-fetch-user accept-encoding
-            accept-language x-forwarded-for x-piko-endpoint idempotency-key content-encoding x-forwarded-host sec-ch-ua-mobile
-            x-forwarded-proto transfer-encoding sec-websocket-key if-modified-since sec-ch-ua-platform upgrade-insecure-requests
-            access-control-allow-credentials
-            upgrade-insecureXrequests accept_encoding COOKIE
+            user-agent referer origin content-type content-length range upgrade x-forwarded-for x-real-ip location grpc-status
+            host cookie user_agent REFERER
             """
         let lines = names.split(whereSeparator: \.isWhitespace).map { "\($0):\(value)" }
         for head in lines + [lines.joined(separator: "\n")] {
@@ -193,28 +190,62 @@ private func object(_ line: String?) throws -> [String: Any] {
         }
     }
 
+    @Test func holdsOnlyTheDefaultHeaders() throws {
+        let listed = [
+            "User-Agent", "Referer", "Origin", "Content-Type", "Content-Length", "Range", "Upgrade", "X-Forwarded-For", "X-Real-Ip",
+            "Location", "Grpc-Status",
+        ]
+        let others = ["X-FTL-SID", "Rune", "Authorization", "Accept", "Ranges", "User_Agent", "X-Forwarded-Foo"]
+        let head = (others + listed).map { "\($0.uppercased()):v" }.joined(separator: "\n")
+        #expect(try Set(line(HeaderFilter(), head: head).keys) == Set(listed))
+        #expect(try Set(line(HeaderFilter(block: ["user-agent", "Rune"]), head: head).keys) == Set(listed.dropFirst()))
+        #expect(try line(HeaderFilter(allow: ["rune"]), head: head) == ["Rune": ["v"]])
+        #expect(try line(all, head: head).count == listed.count + others.count)
+        #expect(try line(HeaderFilter(block: ["*"]), head: head).isEmpty)
+    }
+
+    @Test(arguments: [
+        ("https://ada:secret@a.test/b?c", "https://a.test/b"), ("https://ada:se;c@ret@a.test", "https://a.test"),
+        ("//token@a.test/", "//a.test/"), ("https://a.test/@ada/b", "https://a.test/@ada/b"), ("https://a.test?b=c@d", "https://a.test"),
+        ("https://a.test#b@c", "https://a.test"), ("/cart;jsessionid=1/b", "/cart"), ("next?to=//ada@a.test", "next"),
+        ("next;to=//ada@a.test", "next"), ("/.piko-link%23key", "/.piko-link"), ("//@", "//"), ("@/", "@/"), ("", ""),
+    ])
+    func urlsLoseTheirCredentials(_ url: String, _ expected: String) throws {
+        for filter in [HeaderFilter(), all, HeaderFilter(allow: ["Location"])] {
+            #expect(try line(filter, head: "location:\(url)") == ["Location": [expected]])
+            #expect(try line(filter, head: "location:\(url)\nlocation:\(url)") == ["Location": [expected, expected]])
+        }
+        #expect(try line(HeaderFilter(showsSecrets: true), head: "location:\(url)") == ["Location": [url]])
+    }
+
+    @Test(arguments: ["/p?secret", "/p;jsessionid=secret", "/p/.piko-link%23secret"])
+    func theShortLineCutsThePathToo(_ target: String) {
+        let (logger, sink) = make()
+        let request = BriefRequest(status: 200, duration: .zero, endpoint: "", cause: nil)
+        let (method, host, target) = (Array("GET".utf8), Array("h".utf8), Array(target.utf8))
+        logger.brief(.info, .proxyAccess, request, method: method.span, host: host.span, target: target.span)
+        #expect(sink.lines.count == 1)
+        #expect(sink.lines.allSatisfy { $0.contains("h/p") && !$0.contains("secret") })
+    }
+
     @Test func groupsHeadersAndHidesSecrets() throws {
         let head = "content-type:text/plain\nX-A:1\nAUTHORIZATION:Bearer secret\nx-a:2\nCookie:k=v\nx-piko-authorization:s"
         #expect(
-            try line(HeaderFilter(), head: head) == [
+            try line(all, head: head) == [
                 "Content-Type": ["text/plain"], "X-A": ["1", "2"], "Authorization": ["***"], "Cookie": ["***"],
                 "X-Piko-Authorization": ["***"],
             ])
         #expect(try line(HeaderFilter(allow: ["X-a", "Cookie"]), head: head) == ["X-A": ["1", "2"], "Cookie": ["***"]])
-        #expect(
-            try line(HeaderFilter(block: ["x-A", "cookie", "Authorization"]), head: head) == [
-                "Content-Type": ["text/plain"], "X-Piko-Authorization": ["***"],
-            ])
     }
 
     @Test func headersOfAnyLengthAndContentStayValid() throws {
         for value in ["", "a\"b", "a\\b", "a\tb", "caf\u{e9}", "more than sixteen bytes\""] {
-            #expect(try line(HeaderFilter(), head: "x-a:\(value)\nx_b:its value") == ["X-A": [value], "X_b": ["its value"]])
+            #expect(try line(all, head: "x-a:\(value)\nx_b:its value") == ["X-A": [value], "X_b": ["its value"]])
         }
         let long = String(repeating: "v", count: 1_000)
         for length in 420...540 {
             let value = String(long.prefix(length))
-            let logged = try #require(try line(HeaderFilter(), head: "a:\(long)\nb:\(value)\nc:last")["B"]?.first)
+            let logged = try #require(try line(all, head: "a:\(long)\nb:\(value)\nc:last")["B"]?.first)
             #expect(logged == value || logged.hasSuffix("v\u{2026}"))
             #expect(long.count + logged.count < LogLimits.headersBytesMax)
         }
@@ -231,7 +262,7 @@ private func object(_ line: String?) throws -> [String: Any] {
 
     @Test func survivesManyHeaders() throws {
         let head = (0..<500).map { "name-\($0):\(String(repeating: "v", count: $0))" }.joined(separator: "\n")
-        #expect(try line(HeaderFilter(), head: head).count > 10)
+        #expect(try line(all, head: head).count > 10)
     }
 
     @Test func raisesFailuresToWarnings() {

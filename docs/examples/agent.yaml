@@ -11,7 +11,7 @@ listeners:
     timeout: 2m
     access_log:
       request_headers:
-        block_list: [Authorization, Cookie]
+        allow_list: [User-Agent, Accept-Language]
 
   # TCP connections to the endpoint "database" go to another machine; clients use piko connect.
   - endpoint_id: database

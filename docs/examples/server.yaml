@@ -14,11 +14,11 @@ proxy:
     # The share of requests that is logged. What fails or is cut always is.
     sample: 1
     request_headers:
-      # Never write secrets into a log.
-      block_list: [Authorization, Cookie, X-Piko-Authorization]
+      # Leave these out of the default headers.
+      block_list: [Referer, Origin]
     response_headers:
       block_list:
-        - Set-Cookie
+        - Location
   http:
     # The time without progress of a body, in either direction.
     read_timeout: 1m

@@ -71,9 +71,10 @@ final class LiveScreen: LogSink {
         if second != timestamp.second { timestamp = (second, Timestamp.text(unixSeconds: LocalTime.shifted(second))) }
         func text(_ bytes: Span<UInt8>) -> String { String(decoding: [UInt8](copying: bytes.extracting(first: 300)), as: UTF8.self) }
         let line: RequestLine = connection.withHeadBytes { (bytes: Span<UInt8>) in
-            RequestLine(
+            let path: Span<UInt8> = bytes.extracting(connection.head.path(in: bytes))
+            return RequestLine(
                 timestamp: timestamp.text, method: text(bytes.extracting(connection.head.methodRange)),
-                path: text(bytes.extracting(connection.head.path(in: bytes))), status: connection.summary.status, duration: duration,
+                path: text(path.extracting(LoggedPath.range(in: path))), status: connection.summary.status, duration: duration,
                 note: connection.summary.explanation ?? (isReplay ? "replay" : ""))
         }
         state.add(line)

@@ -52,7 +52,7 @@ public struct LogConfig: Equatable, Sendable {
     ]
 }
 
-/// Which headers an access log shows: all, only those listed, or all but those listed.
+/// Which headers an access log shows: a fixed list, another list in its place, or the fixed list without some.
 public struct HeaderFilter: Equatable, Sendable {
     /// Names of the only headers that are logged; empty means that this list says nothing.
     public var allowList: [String] = []
@@ -64,11 +64,11 @@ public struct HeaderFilter: Equatable, Sendable {
     static let settings: [Setting<HeaderFilter>] = [
         Setting(
             "allow_list", list: \.allowList, placeholder: "HEADER", amend: Rule.headerName,
-            "Log only these headers. Can't be combined with block_list."
+            "Log these headers in place of the default ones (docs/observability.md); \"*\" names all. Can't be combined with block_list."
         ).restriction,
         Setting(
             "block_list", list: \.blockList, placeholder: "HEADER", amend: Rule.headerName,
-            "Log all headers except these. Can't be combined with allow_list."
+            "Leave these out of the default headers. Can't be combined with allow_list."
         ).restriction,
     ]
 
@@ -124,7 +124,7 @@ public struct AccessLogConfig: Equatable, Sendable {
             Setting(
                 "show_secrets", \.showsSecrets,
                 """
-                Log headers with credentials in clear text instead of ***, and keep the queries of URLs in headers. Use only briefly, \
+                Log all headers that the lists permit as they came, with their credentials and whole URLs. Use only briefly, \
                 while debugging.
                 """),
         ]
