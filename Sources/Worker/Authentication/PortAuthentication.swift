@@ -34,6 +34,8 @@ final class PortAuthentication {
     private var incoming = TokenKeys()
     private var piece: [UInt8] = []
     private var known: [[UInt8]: TokenPermission] = [:]
+    /// Hashes of the tokens that `holder` has found to be none of this port's. They are applications' secrets, so they are not kept whole.
+    private var foreign: Set<Int> = []
     private var missingKeyNotice = WarningLimit()
 
     /// Tokens that are remembered, and the longest of them.
@@ -77,7 +79,10 @@ final class PortAuthentication {
     private var role: InviteKey { port.listener == .upstream ? .agent : .client }
 
     /// Checks the tokens with these `jti` digests again when they next come; nil: all tokens.
-    func forget(_ invites: Set<UInt64>?) { known = known.filter { invites?.contains($0.value.identity.marks.id) == false } }
+    func forget(_ invites: Set<UInt64>?) {
+        known = known.filter { invites?.contains($0.value.identity.marks.id) == false }
+        foreign = []
+    }
 
     /// Whether the supervisor is to be told now that a key is missing, which may be published by now.
     func isKeyMissing(at now: Instant) -> Bool { isFetched && missingKeyNotice.isDue(now) }
@@ -105,6 +110,7 @@ final class PortAuthentication {
             inviteKeys = exchange(&incomingInviteKeys, with: TokenKeys())
             incoming = TokenKeys()
             known = [:]
+            foreign = []
         }
         piece = []
     }
@@ -137,6 +143,33 @@ final class PortAuthentication {
         if known.count >= Self.knownMax { known = [:] }
         known[key] = permission
         return permission
+    }
+
+    /// Whom one of the port's tokens stands for.
+    enum Holder {
+        case user
+        /// Somebody for whom the operator or its identity provider has signed.
+        case other
+    }
+
+    /// Whose token it is, even if the port would accept it only later. Nil if it is worth nothing here. Nothing is counted or logged.
+    func holder(of token: Span<UInt8>, now: UInt64) -> Holder? {
+        let hash = [UInt8](copying: token).hashValue
+        if foreign.contains(hash) { return nil }
+        do throws(AuthenticationError) {
+            let marks = try permission(token, now: now).identity.marks
+            return users?.access(of: marks) == nil ? .other : .user
+        } catch .suspended, .invalid(.blockedUser), .invalid(.noUser), .invalid(.revoked) {
+            return .user
+        } catch .expired where InviteKey.isNamed(by: token.extracting(role.half(of: token))) {
+            return .user
+        } catch .invalid(.notYet) {
+            return .other
+        } catch {
+            if foreign.count >= Self.knownMax { foreign = [] }
+            foreign.insert(hash)
+            return nil
+        }
     }
 
     /// A user's permissions are remembered with the token, so a request costs the same however many users there are.

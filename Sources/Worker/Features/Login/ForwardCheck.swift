@@ -190,6 +190,8 @@ final class ForwardCheck: Channel {
                     visit.cookieLines += Self.line(field, bytes)
                 }
             } else if FieldEdits.isNamed(field, bytes, anyOf: isAllowed ? rule.copied : Self.ownOfResponse) == isAllowed {
+                // A check may echo the visitor's token.
+                if field.known == .authorization, TokenGuard.withholds(bytes.extracting(field.value), from: client) { continue }
                 lines += Self.line(field, bytes)
             }
         }

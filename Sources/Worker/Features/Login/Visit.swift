@@ -39,27 +39,34 @@ final class Visit {
         guard let visit = client.request.visit else {
             var edits = FieldEdits()
             edits.identity = statement
-            return ExchangeRules.edit(client, statement.isEmpty ? nil : edits)
+            return edit(client, statement.isEmpty ? nil : edits)
         }
         var edits = visit.edits
         let lines = visit.visitor?.lines ?? []
         edits.identity = statement.isEmpty ? lines : lines + statement
-        ExchangeRules.edit(client, edits)
+        edit(client, edits)
     }
 
     /// Prepares the request for a sibling, and returns the field that proves its checks.
     static func prepareForSibling(_ client: ProxyConnection) -> [UInt8] {
-        ExchangeRules.edit(client, client.request.visit?.edits)
+        edit(client, client.request.visit?.edits)
         return (client.request.visit?.proof?.siblingField ?? []) + HiddenFields.field(hiddenNames(client))
     }
 
     /// The same for a node. `fields`: the request's `HopProof.fields`.
     static func prepareForNode(_ client: ProxyConnection, after fields: [UInt8]) -> [UInt8] {
-        ExchangeRules.edit(client, client.request.visit?.edits)
+        edit(client, client.request.visit?.edits)
         let hiding = HiddenFields.field(hiddenNames(client))
         guard let proof = client.request.visit?.proof else { return hiding }
         let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
         return proof.nodeField(host: host, after: fields, client.port.hopProof) + hiding
+    }
+
+    /// Every request that leaves this worker passes here.
+    @inline(__always)
+    private static func edit(_ client: ProxyConnection, _ edits: FieldEdits?) {
+        guard client.head.contains(.authorization) else { return ExchangeRules.edit(client, edits) }
+        ExchangeRules.edit(client, TokenGuard.removingToken(of: client, besides: edits))
     }
 
     /// The request's fields that rules set. A forward auth question has those of another endpoint's rules.

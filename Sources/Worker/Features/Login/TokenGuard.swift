@@ -1,0 +1,55 @@
+// Keeps a visitor's token in `Authorization` from a service that could open other owners' endpoints with it (docs/tokens.md).
+//
+// Each worker that passes a request on decides for itself, because the one before or after it may have an older version. It judges the
+// token and not how the request was admitted, so the rule also holds at public endpoints and for the questions of forward auth.
+
+import PikoMemory
+import PikoReactor
+import PikoServerSettings
+import PikoTransport
+import PikoWire
+
+/// Decides which `Authorization` fields a request loses.
+enum TokenGuard {
+    /// Returns the edits, with the request's `Authorization` dropped if its service must not get it.
+    @inline(never)
+    static func removingToken(of client: ProxyConnection, besides others: FieldEdits?) -> FieldEdits? {
+        // The parser refuses a second such field.
+        guard let field = client.head.fields.first(where: { $0.known == .authorization }) else { return others }
+        guard client.withHeadBytes({ withholds($0.extracting(field.value), from: client) }), !isSetByRule(client) else { return others }
+        var edits = others ?? FieldEdits()
+        edits.dropped = Set(edits.dropped + [field.name.lowerBound]).sorted()
+        return edits
+    }
+
+    /// Whether the service of the client's request must not get that value of `Authorization`.
+    static func withholds(_ value: Span<UInt8>, from client: ProxyConnection) -> Bool {
+        let all = client.port.authentications
+        guard all.tenants.hasUsers, let endpoint = client.request.target.endpoint else { return false }
+        let token = value.extracting(lastWord(of: value))
+        // Basic credentials and most API keys end here, because every JWT has dots.
+        guard firstIndex(of: UInt8(ascii: "."), in: token, range: token.indices) < token.count else { return false }
+        let now = SystemClock.unixSeconds
+        switch all.proxy.holder(of: token, now: now) {
+        case .user: return true
+        case .other: return client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) != .operator
+        case nil: return all.upstream.holder(of: token, now: now) == .user
+        }
+    }
+
+    /// A token with a wrong scheme, or with none, is worth as much to whoever gets it.
+    private static func lastWord(of value: Span<UInt8>) -> Range<Int> {
+        var start = 0
+        while true {
+            let space = firstIndex(of: UInt8(ascii: " "), in: value, range: start..<value.count)
+            if space == value.count { return start..<space }
+            start = space + 1
+        }
+    }
+
+    /// A rule's value is no visitor's token. Behind a sibling or node, it is part of the head.
+    private static func isSetByRule(_ client: ProxyConnection) -> Bool {
+        guard !client.request.origin.needsAdmission else { return false }
+        return Visit.hiddenNames(client).contains { $0.lowercased() == "authorization" }
+    }
+}
