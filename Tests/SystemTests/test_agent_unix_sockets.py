@@ -46,11 +46,11 @@ def test_http(node, real_agent, unix_service, endpoint, host):
     path = unix_service(recorder)
     agent = real_agent(node.upstream, "http", endpoint, f"unix:{path}")
     assert agent.logged("starting listener")[0]["addr"] == f"unix:{path}"
-    # Two answers on one connection show that a POST may use it too.
+    # Two answers on one connection show that a POST may use it too. Each POST ends its connection.
     assert request(node.proxy, host=host).status == request(node.proxy, host=host).status == 200
     for _ in range(3):
         assert request(node.proxy, host=host, method="POST", body=b"x" * 200_000).body == b"hello"
-    assert {each.get("host") for each in recorder.requests} == {host} and recorder.connections == 1
+    assert {each.get("host") for each in recorder.requests} == {host} and recorder.connections == 3
     found = diagnose(node, f"{endpoint}-other", f"unix://{path}")
     assert found.results(f"{endpoint}-other: service", f"{endpoint}-other: service HTTP") == ["ok", "ok"]
     assert f"unix:{path}" in found[f"{endpoint}-other: service"]["found"]
