@@ -12,17 +12,21 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from application import EVENT, EVENTS
+from application import EVENT, EVENTS, UNREAD
 from gateways import Nginx, Piko
 from peer.http1 import BadMessage, Connection
-from servers import DEADLINE, SERVERS, Server
+from servers import DEADLINE, SERVERS, SIMPLE_SERVERS, Server
 
 HOST = "web.example.com"
-BODY = b"name=" + b"x" * 500
+# No site repeats a body, so an answer with this text has bytes of another request.
+PRIVATE = b"private"
+BODY = b"name=" + PRIVATE * 72
 PARALLEL = 4
 # Linux has 28,232 local ports. With fewer, a short flood shows what a long one would.
 LOCAL_PORTS = 4_000
 FLOOD = 5_000
+# The agent treats a service as busy beyond 1,000 bodies, and then 50 a second.
+UNREAD_FLOOD = 2_400
 FAILURES = (OSError, EOFError, BadMessage)
 THIS, PREVIOUS = "this build", "previous"
 
@@ -33,6 +37,7 @@ class Visitors:
     def __init__(self, address):
         self.address = address
         self.requests = 0
+        self.leaks = 0
         self.failures = collections.Counter()
         self.lock = threading.Lock()
 
@@ -52,6 +57,9 @@ class Visitors:
             except FAILURES:
                 answer = None
             self.note(kind, answer is not None and answer.status == status)
+            if answer is not None and PRIVATE in answer.body + repr(answer.headers).encode():
+                with self.lock:
+                    self.leaks += 1
             if client and (answer is None or "close" in answer.options()):
                 client.close()
                 client = None
@@ -99,6 +107,13 @@ class Visitors:
             self.send_in_parallel("GETs", [("GET", "/", 200)] * 25)
             stream.result()
 
+    def leave_bodies_unread(self):
+        posts = [("POST", path, status) for path, status in UNREAD.items()]
+        page = ("GET", "/", 200)
+        for post in posts:
+            self.send("unread bodies", [page, page, post, page] * 5)
+        self.send_in_parallel("a flood of unread bodies", [*posts, page] * (UNREAD_FLOOD // len(posts) // PARALLEL))
+
     def flood(self):
         self.send_in_parallel("a flood of refusals", [("POST", "/refuse", 429)] * (FLOOD // PARALLEL))
         self.send("GETs", [("GET", "/", 200)] * 10)
@@ -116,7 +131,7 @@ def few_local_ports():
 
 
 def measure(name, label, make_gateway):
-    """Prints one row, and returns the failures."""
+    """Prints one row, and returns the visitors."""
     with tempfile.TemporaryDirectory(prefix="piko-services-") as path:
         folder = Path(path)
         # Apache and nginx work as other users.
@@ -125,16 +140,18 @@ def measure(name, label, make_gateway):
             visitors = Visitors(gateway.address)
             for change in lambda: None, gateway.reload, gateway.upgrade:
                 visitors.visit_across(change)
+            if name in SIMPLE_SERVERS:
+                visitors.leave_bodies_unread()
             if name == "forwarder":
                 with few_local_ports():
                     visitors.flood()
             kinds = ", ".join(f"{kind}: {count}" for kind, count in visitors.failures.items())
-            print_row(name, label, visitors.requests, visitors.failures.total(), server.connections, server.held_ports, kinds)
-            return visitors.failures
+            print_row(name, label, visitors.requests, visitors.failures.total(), visitors.leaks, server.connections, server.held_ports, kinds)
+            return visitors
 
 
 def print_row(*cells):
-    print("{:<17}{:<12}{:>9}{:>8}{:>13}{:>11}  {}".format(*cells).rstrip(), flush=True)
+    print("{:<17}{:<12}{:>9}{:>8}{:>7}{:>13}{:>11}  {}".format(*cells).rstrip(), flush=True)
 
 
 def main(programs, previous, *names):
@@ -149,13 +166,16 @@ def main(programs, previous, *names):
         "nginx": Nginx,
     }
     print(f"{THIS}: {programs}\n{PREVIOUS}: {previous}\n")
-    print_row("SERVER", "GATEWAY", "REQUESTS", "FAILED", "CONNECTIONS", "TIME_WAIT", "FAILURES")
+    print_row("SERVER", "GATEWAY", "REQUESTS", "FAILED", "LEAKS", "CONNECTIONS", "TIME_WAIT", "FAILURES")
     regressions = []
     for name in names or SERVERS:
-        failures = {label: measure(name, label, gateway) for label, gateway in gateways.items()}
+        visitors = {label: measure(name, label, gateway) for label, gateway in gateways.items()}
+        failures = {label: counts.failures for label, counts in visitors.items()}
+        if leaks := visitors[THIS].leaks:
+            regressions.append(f"{name}: {leaks} answers had bytes of another visitor's body")
         for kind in failures[THIS] - failures[PREVIOUS]:
             regressions.append(f"{name}, {kind}: {failures[THIS][kind]} failed, and {failures[PREVIOUS][kind]} with the previous programs")
-    print("", *regressions or ["This build fails no more requests than the previous one."], sep="\n")
+    print("", *regressions or ["This build leaks no body, and fails no more requests than the previous one."], sep="\n")
     return 1 if regressions else 0
 
 

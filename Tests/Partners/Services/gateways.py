@@ -25,6 +25,8 @@ class Piko(contextlib.ExitStack):
 
     def _configure(self, timeout):
         listener = {"endpoint_id": "web", "addr": "%s:%d" % self.server.address, "timeout": timeout, "access_log": {"disable": True}}
+        if self.server.scheme == "https":
+            listener |= {"addr": f"https://{listener['addr']}", "tls": {"insecure_skip_verify": True}}
         self.path.write_text(json.dumps({"listeners": [listener]}))
 
     def _wait_for(self, message, mark):
@@ -54,7 +56,7 @@ class Nginx(contextlib.ExitStack):
             upstream site {{ server {server.address[0]}:{server.address[1]}; keepalive 32; }}
             server {{
                 listen {self.address[1]} ssl; ssl_certificate {keys}/cert; ssl_certificate_key {keys}/key;
-                location / {{ proxy_pass http://site; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_buffering off; }}
+                location / {{ proxy_pass {server.scheme}://site; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_buffering off; }}
             }}
         }}"""
         self.program = nginx(folder, "gateway", config)

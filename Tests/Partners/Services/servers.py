@@ -11,7 +11,7 @@ from pathlib import Path
 
 from application import EVENT_PAUSE, EVENTS
 from peer.http1 import wait_until
-from programs import SLOW, Program, command_of, kill
+from programs import SLOW, Program, certificate_folder, command_of, kill
 from support.ports import free_port
 
 HERE = Path(__file__).resolve().parent
@@ -76,6 +76,17 @@ def apache(folder):
     return ["setsid", "apache2", "-d", folder, "-f", "apache.conf", "-DFOREGROUND"]
 
 
+def simple(*flags):
+    return [sys.executable, HERE / "simple_server.py", PORT, *flags]
+
+
+# These also get unread bodies after every kind of status, quietly and in a flood.
+SIMPLE_SERVERS = {
+    "http.server": lambda _: simple(),
+    "django": lambda _: simple("--django"),
+    "tls": lambda _: simple("--keys", certificate_folder().name),
+    "device": lambda _: simple("--sockets", 8),
+}
 SERVERS = {
     "uvicorn": uvicorn,
     "uvicorn-limited": limited_uvicorn,
@@ -84,6 +95,7 @@ SERVERS = {
     "node": node,
     "apache": apache,
     "forwarder": unlimited_node,
+    **SIMPLE_SERVERS,
 }
 
 
@@ -121,6 +133,7 @@ class Server(contextlib.ExitStack):
         super().__init__()
         self._create_network()
         self.address = (self.host, PORT)
+        self.scheme = "https" if name == "tls" else "http"
         program = Program([*self.inside, *SERVERS[name](folder)], name, environment={"HOME": str(folder)})
         self.callback(end, program)
         wait_until(lambda: sockets(self.holder.pid, LISTEN) and program.process.poll() is None, DEADLINE, program.tail)
