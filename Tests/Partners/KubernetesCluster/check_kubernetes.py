@@ -25,7 +25,7 @@ EARLIER = {"updates": ("earlier", "21491d6e01c735d135744802f19a265aefe32035"),
            "released": ("released", "608c2cf74014c56f91f613d554b42d1504402eb4")}
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
-    server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
+    server_parts.installs, server_parts.zero, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
     domain_parts.guide, domain_parts.machine, domain_parts.former, domain_parts.released, domain_parts.proxied, rendered_chart.rendered,
     controller_parts.services, controller_parts.ingress, controller_parts.balance,
     controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
