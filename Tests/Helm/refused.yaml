@@ -105,3 +105,11 @@
   says: must be HTTPRoute
 - values: {gateway: {requestTimeout: never}}
   says: requestTimeout
+- values: {server: {config: {admin: {access: {allow: []}}}}}
+  says: admin.access.allow is an empty allow list
+- values: {server: {config: {proxy.access.allow: ""}}}
+  says: proxy.access.allow is an empty allow list
+- values: {server: {ports: [{name: db, port: 5432, endpointId: db, config: {access: {allow: []}}}]}}
+  says: proxy.ports.0.access.allow is an empty allow list
+- values: {server: {config: {endpoints: [{match: wiki, allow_ip: null}]}}}
+  says: endpoints.0.allow_ip is an empty allow list

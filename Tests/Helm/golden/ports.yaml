@@ -391,8 +391,7 @@ spec:
         - name: piko
           image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
-          # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
-          command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]
+          command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env]
           env:
             - name: POD_NAME
               valueFrom:

@@ -232,7 +232,21 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $_ := set $config "grace_period" (printf "%ds" (sub (int $values.terminationGracePeriodSeconds) (add 5 (int $values.server.shutdownDelay)))) }}
 {{- $_ := set $config "server" (dict "workers" (int $values.server.workers) "control_socket" "/run/piko/server.sock" "io_backend" $values.server.ioBackend "state_dir" "/var/lib/piko") }}
 {{- if $values.domain }}{{ include "piko.configureDomain" (dict "config" $config "values" $values) }}{{ end }}
-{{- include "piko.yaml" (mergeOverwrite $config (deepCopy $values.server.config)) | trim }}
+{{- $config = mergeOverwrite $config (deepCopy $values.server.config) }}
+{{- include "piko.checkAllowLists" (dict "path" "" "value" $config) }}
+{{- include "piko.yaml" $config | trim }}
+{{- end }}
+
+{{/* The server would close a port whose allow list is empty, and leaving the list out would open the port to everyone. */}}
+{{- define "piko.checkAllowLists" -}}
+{{- $path := .path }}
+{{- if and (regexMatch "(access[.]allow|[.]allow_ip)$" $path) (empty .value) }}
+{{- fail (printf "%s is an empty allow list; add an address, or delete the key to admit everyone" (trimPrefix "." $path)) }}
+{{- else if or (kindIs "map" .value) (kindIs "slice" .value) }}
+{{- range $key, $value := .value }}
+{{- include "piko.checkAllowLists" (dict "path" (printf "%s.%v" $path $key) "value" $value) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* A map as the server reads it. Not by toYaml, which folds long texts over several lines and writes large numbers as 1e+06. */}}

@@ -87,10 +87,15 @@ spec:
         - name: piko
           image: {{ include "piko.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- if .Values.state.persistent }}
+          command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env]
+          {{- else }}
+          {{- /* With volumes, a limit would let an empty pod serve without the cluster's rules. */}}
           {{- /* A flag, because pods of the previous version still read the ConfigMap during an upgrade, and would refuse the key. */}}
           {{- $readyTimeout := dig "cluster" "ready_timeout" (dig "cluster" "join_timeout" "1m" .Values.server.config) .Values.server.config }}
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, {{ quote $readyTimeout }}]
+          {{- end }}
           {{- with .Values.extraArgs }}
           args:
             {{- toYaml . | nindent 12 }}
