@@ -48,7 +48,7 @@ extension GossipMachine {
     private mutating func receive(_ message: GossipMessage, _ sender: UInt64, _ from: GossipAddress, _ now: Instant) {
         heard(sender, now)
         for section in message.sections { apply(section, now) }
-        if let introduction = message.welcome { receiveWelcome(introduction, sender, now) }
+        if let introduction = message.welcome { receiveWelcome(introduction, sender, from, now) }
         if let life = message.relayed { heardOf(life, now) }
         if let life = message.relay { relay(life, for: sender, now) }
         if let hash = message.ack, hash == members.hash {

@@ -51,6 +51,8 @@ public struct GossipMachine {
     var nextSummary = Instant(nanoseconds: 0)
 
     var joinAddresses: [GossipAddress] = []
+    /// The life that last answered at each of `joinAddresses`. It may advertise another address.
+    var welcomers: [GossipAddress: UInt64] = [:]
     var lost: [LostAddress] = []
     var isJoined = false
     var isJoining = false

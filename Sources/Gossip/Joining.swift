@@ -12,11 +12,18 @@ extension GossipMachine {
             wanted.append(address)
         }
         joinAddresses = wanted
+        welcomers = welcomers.filter { wanted.contains($0.key) }
         // Others may have found this node first: then it has joined already.
         let namesOthers = wanted.contains { $0 != members[0].address }
         isJoining = namesOthers && !isJoined
         if namesOthers && isJoined { outputs.append(.change(.joined)) }
         for address in strangers().prefix(8) { hello(address) }
+    }
+
+    /// The ID of another living node that advertises this address, or has answered there.
+    public func livingNode(at address: GossipAddress) -> String? {
+        let place = members.living.first { members[$0].address == address || members[$0].life == welcomers[address] }
+        return place.map { members[$0].id }
     }
 
     /// Addresses that no living member has.
@@ -65,8 +72,9 @@ extension GossipMachine {
         send(&writer, to: from)
     }
 
-    mutating func receiveWelcome(_ introduction: Introduction, _ sender: UInt64, _ now: Instant) {
+    mutating func receiveWelcome(_ introduction: Introduction, _ sender: UInt64, _ from: GossipAddress, _ now: Instant) {
         guard leaving == .no else { return }
+        if joinAddresses.contains(from) { welcomers[from] = sender }
         if let place = members.place(of: sender) {
             // It is known and alive: a hello that was on its way. If it is held dead, it should hear of it.
             if members[place].isGone { ping(place, now) }

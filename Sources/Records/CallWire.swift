@@ -16,7 +16,7 @@ public enum CallFailure: Error, Equatable, Sendable, CustomStringConvertible {
         case .unknownNode: "it is not a member of the cluster"
         case .tooOld: "its version is too old; upgrade it"
         case .noClusterKey: "the cluster has no key; set cluster.gossip.secret_keys"
-        case .otherKeys: "it has other keys; give all nodes the same records.key, or run piko server join again"
+        case .otherKeys: "it has other keys; give the node that is new here the cluster's records.key, or run piko server join there"
         case .failed(let reason): reason
         }
     }

@@ -100,8 +100,8 @@ extension ServerConfig.Cluster {
             Setting(
                 "ready_timeout", \.readyTimeout,
                 """
-                How long a starting node waits for a node in cluster.join before it reports ready anyway. auto is 5s, or \
-                cluster.join_timeout with a domain and no records. Use that much if the DNS name also lists nodes that are not ready.
+                How long a starting node waits for cluster.join before it serves anyway. auto is 5s, but a node with a state folder, a \
+                cluster key and no records waits until it has a member's records, or until every address has answered.
                 """),
             Setting(
                 "abort_if_join_fails", \.abortsIfJoinFails,

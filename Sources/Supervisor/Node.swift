@@ -60,7 +60,7 @@ final class Node {
     private lazy var owners = OwnerService(
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases, ledger: ledger)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
-    private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
+    private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in readiness.reconsider() }
     private lazy var tokens: TokenList = .init(records: parts.records, lifecycle: lifecycle, tenants: tenants, table: ownerTable)
     private lazy var keyChange: TenantKeyChange = .init(parts, lifecycle: lifecycle, store: tenants, disconnects: disconnects)
     private lazy var fleet = FleetFeature(
@@ -84,7 +84,7 @@ final class Node {
     private lazy var features: [any NodeFeature] = [
         RecordsFeature(parts, lifecycle: lifecycle, cluster: currentCluster) { [unowned self] in
             for feature in features { feature.recordsStateChanged() }
-            readiness.announce()
+            readiness.reconsider()
         },
         sheets, membership, ClockWatch(parts, cluster: currentCluster), UnsavedAddress(parts),
         CloneWatch(
@@ -219,6 +219,8 @@ final class Node {
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
         pool.configureLimits(setup.config)
+        readiness.areSettingsInForce = { [unowned self] in sharedSettings.areInForce }
+        readiness.acceptFailed = { [unowned self] in acceptFailed($0) }
         configurator.changed = { [unowned self] in configurationChanged() }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
         leases.hasEndedTenant = { [unowned self] in TenantLeases(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
@@ -258,8 +260,7 @@ final class Node {
     func start(_ controlServer: ControlServer?) {
         self.controlServer = controlServer
         parts.records.holdsReadiness = true
-        // Only a node with a state folder can use shared settings.
-        if !setup.config.stateFolder.isEmpty { ports.holdTraffic() }
+        if !setup.config.stateFolder.isEmpty { readiness.holdVisitors() }
         runClocks()
         cluster?.start()
         keySets.want(setup.config)
@@ -280,6 +281,8 @@ final class Node {
         parts.records.changed = { [features] keys in for feature in features { feature.recordsChanged(keys) } }
         events.shareWarnings(with: tokens)
         for feature in features { feature.start() }
+        // Workers that were taken over still have the previous program's answer.
+        readiness.announce()
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         lifecycle.clock.schedule(at: machine.nextDeadline)
@@ -362,7 +365,6 @@ final class Node {
 
     private func ended() {
         parts.disk.mayWait = true
-        ports.listenAgain()
         usage.update()
         for feature in features.reversed() { feature.stop() }
         parts.state.stop()
@@ -379,15 +381,6 @@ final class Node {
         logServing("server ready")
         StartBanner.show(setup.config, ports)
         parts.services.ready(status: "serving")
-    }
-
-    private func releaseTraffic() {
-        do throws(SystemError) {
-            try ports.releaseTraffic()
-            readiness.announce()
-        } catch {
-            acceptFailed(error)
-        }
     }
 
     private func acceptFailed(_ error: SystemError) {
@@ -445,7 +438,7 @@ final class Node {
 extension Node: ClusterOwner {
     var isReady: Bool { readiness.isReady }
     var isLeaving: Bool { readiness.isLeaving }
-    func announceReadiness() { readiness.announce() }
+    func announceReadiness() { readiness.reconsider() }
     func clusterChanged(_ event: ClusterEvent) {
         for feature in features { feature.clusterChanged(event) }
         if case .membersChanged = event { readiness.reconsider() }

@@ -238,14 +238,10 @@ enum NodeStart {
             let opened = activation.descriptors(named: "\(kind.name)")
             for descriptor in opened {
                 ProcessReplacement.keepToItself(descriptor)
-                // The previous process may have been killed while it refused connections.
-                if DescriptorKind(of: descriptor) != .listeningSocket, let address = SocketAddress.name(of: descriptor), address.port != 0 {
-                    try? Listener.listenAgain(descriptor, on: address)
-                }
                 guard DescriptorKind(of: descriptor) == .listeningSocket else {
                     throw StartError("socket activation: descriptor \(descriptor), for \(kind.name), is not a listening socket")
                 }
-                ports.adopt(kind, Listener.adopt(OwnedDescriptor(descriptor)))
+                ports.adopt(kind, Listener.adopt(OwnedDescriptor(descriptor)), isServiceManagers: true)
             }
             if !opened.isEmpty { continue }
             do throws(BindError) {

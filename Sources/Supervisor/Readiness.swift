@@ -1,4 +1,4 @@
-// Decides whether the node wants new clients and agents, and tells the workers and the cluster.
+// Gathers the facts for `ServingState`, and applies its decision to the ports, the workers and the cluster.
 
 import PikoControl
 import PikoGossip
@@ -7,38 +7,29 @@ import PikoTelemetry
 
 /// The state behind `/ready` and `piko server drain`.
 final class Readiness {
-    /// Why a node refuses every visitor.
-    enum Closure {
-        /// It can't apply a shared setting that decides who gets in.
-        case sharedGuard
-        /// It has started with an empty guard, or without its rules.
-        case ownMistake
-        /// A peer has records that it can't get.
-        case lacksRecords
-    }
-
     private let parts: NodeParts
     private let processes: ProcessTable
     private let cluster: () -> Cluster?
+    private(set) var state = ServingState()
     /// Whether an operator has drained the node.
     private(set) var isOutOfUse = false
-    /// Whether the node is shutting down.
-    private(set) var isEnding = false
     /// Whether the state came from the previous program.
     private(set) var wasResumed = false
-    var outOfUseChanged: () -> Void = {}
-    /// A new member waits a moment for its peers to store its record. After a crash, they would otherwise not know that it exists.
-    var awaitsMembership = false { didSet { announce() } }
-    var closure: Closure? { didSet { if closure != oldValue { reconsider() } } }
     /// For the operator. Nil during an ordinary start, and for a drained node.
-    var whyNobodyIsServed: String? { didSet { if oldValue == nil, mayBeReady { warnIfNobodyIsServed() } } }
-    private var refusesEverybody = false
-    private var mayBeReady = false
-    private var isInShutdownDelay = false
+    private(set) var whyNobodyIsServed: String?
+    /// A new member waits a moment for its peers to store its record. After a crash, they would otherwise not know that it exists.
+    var awaitsMembership = false { didSet { reconsider() } }
+    var settings = ServingState.Settings() { didSet { if settings != oldValue { reconsider() } } }
+    /// It reads files, so it is asked only while the node serves nobody.
+    var areSettingsInForce: () -> Bool = { true }
+    var outOfUseChanged: () -> Void = {}
+    var closesEndpointsChanged: () -> Void = {}
+    var acceptFailed: (SystemError) -> Void = { _ in }
+    private var phase = ServingState.Phase.launching
     /// What the workers were told last.
     private var admitsTunnels = true
     /// Runs while the other nodes learn that they should avoid this one.
-    private lazy var announcement = CallbackTimer(parts.loop) { [unowned self] in admitTunnels(wantsAgents) }
+    private lazy var announcement = CallbackTimer(parts.loop) { [unowned self] in admitTunnels(state.admitsAgents) }
 
     init(_ parts: NodeParts, processes: ProcessTable, cluster: @escaping () -> Cluster?) {
         self.parts = parts
@@ -47,40 +38,117 @@ final class Readiness {
     }
 
     /// Whether `/ready` reports success.
-    var isReady: Bool { mayBeReady && canServe }
-
-    private var canServe: Bool { !isOutOfUse && !refusesEverybody && !isCatchingUp && !awaitsMembership }
-
-    private var isCatchingUp: Bool { parts.records.holdsReadiness || parts.ports.holdsTraffic || cluster()?.join.holdsReadiness == true }
+    var isReady: Bool { state.isReady }
 
     /// Whether other nodes should avoid this node.
-    var isLeaving: Bool { isOutOfUse || isEnding || refusesEverybody }
+    var isLeaving: Bool { state.isLeaving }
+
+    /// Whether the node is shutting down.
+    var isEnding: Bool { phase == .shutdownDelay || phase == .ending }
 
     /// Whether the node admits an agent whose endpoint nobody serves. A proxy or a sticky balancer may give it no other node.
-    var takesStrandedAgents: Bool { isOutOfUse && !isEnding && closure == nil }
+    var takesStrandedAgents: Bool { isOutOfUse && !isEnding && state.closure == nil }
+
+    // MARK: Events
+
+    /// Call it before the ports accept.
+    func holdVisitors() {
+        state = .holdingVisitors
+        parts.ports.holdTraffic(refusing: false)
+    }
 
     /// Continues with the previous program's state.
     func resume(isOutOfUse: Bool) {
         self.isOutOfUse = isOutOfUse
         admitsTunnels = !isOutOfUse
-        mayBeReady = true
+        phase = .running
         wasResumed = true
+        state = ServingState.decide(ServingState.Facts(isDrained: isOutOfUse), after: state)
     }
 
     /// Applies the machine's decision. The machine withdraws readiness only to shut down.
     func setReady(_ isReady: Bool) {
-        mayBeReady = isReady
-        isInShutdownDelay = !isReady
-        announce()
-        if isReady { return warnIfNobodyIsServed() }
-        isEnding = true
-        cluster()?.setDraining(true)
+        let wasExplained = whyNobodyIsServed != nil
+        phase = isReady ? .running : .shutdownDelay
+        reconsider()
+        if isReady, wasExplained { warnIfNobodyIsServed() }
     }
+
+    /// The machine itself sends the agents away.
+    func shutdownDelayEnded() {
+        phase = .ending
+        admitsTunnels = false
+        reconsider()
+    }
+
+    /// Takes the node out of use, or back into it.
+    func setOutOfUse(_ isOut: Bool) {
+        guard isOut != isOutOfUse else { return }
+        isOutOfUse = isOut
+        parts.log.info(.server, isOut ? "taken out of service" : "back in service")
+        reconsider()
+        outOfUseChanged()
+    }
+
+    func workerBecameReady(_ link: WorkerLink) {
+        announce(to: link)
+        if !admitsTunnels { link.send(.admitTunnels(false)) }
+    }
+
+    // MARK: Deciding
+
+    /// Call it when a fact may have changed. The guards come first, so that they are in force before anybody gets in.
+    func reconsider() {
+        let before = exchange(&state, with: ServingState.decide(facts, after: state))
+        if state.closesEndpoints != before.closesEndpoints { closesEndpointsChanged() }
+        if before.holdsPorts, state.visitors != before.visitors { updatePorts() }
+        if state.isReady != before.isReady || state.isInShutdownDelay != before.isInShutdownDelay { announce() }
+        if state.isLeaving != before.isLeaving { cluster()?.setDraining(state.isLeaving) }
+        placeAgents()
+        let wasExplained = exchange(&whyNobodyIsServed, with: explanation) != nil
+        if !wasExplained, phase == .running { warnIfNobodyIsServed() }
+    }
+
+    private var facts: ServingState.Facts {
+        let standing = parts.records.standing
+        var facts = ServingState.Facts()
+        facts.phase = phase
+        facts.verdict = standing.verdict
+        facts.isCatchingUp = standing.progress == .catchingUp
+        facts.awaitsPeers = parts.records.holdsReadiness || cluster()?.join.holdsReadiness == true
+        facts.awaitsMembership = awaitsMembership
+        facts.areRulesLost = standing.areRulesLost
+        facts.settings = settings
+        if state.awaitsSettings { facts.areSettingsInForce = !facts.isCatchingUp && areSettingsInForce() }
+        facts.isDrained = isOutOfUse
+        facts.hasOtherNode = cluster()?.activeNodes.isEmpty == false
+        facts.hasActiveNode = cluster()?.known.values.contains { $0.status == .active } == true
+        return facts
+    }
+
+    private var explanation: String? {
+        if let reason = parts.records.standing.whyNobodyIsServed { return reason }
+        if let failure = settings.failure, state.holdsPorts || state.closure == .sharedGuard {
+            return "cannot use the shared settings: \(failure); fix that and reload"
+        }
+        return settings.isProxyClosed ? "a mistake in proxy.auth denies all access; see piko server status problems" : nil
+    }
+
+    // MARK: Applying
 
     /// The line "server ready" only says that the workers run.
     private func warnIfNobodyIsServed() {
         guard let whyNobodyIsServed else { return }
         parts.log.warn(.server, "this node serves no visitor") { $0.field("err", whyNobodyIsServed) }
+    }
+
+    private func updatePorts() {
+        if state.holdsPorts { return parts.ports.holdTraffic(refusing: state.visitors == .refused) }
+        do throws(SystemError) {
+            try parts.ports.releaseTraffic()
+        } catch {
+            acceptFailed(error)
+        }
     }
 
     /// Tells the workers whether the node is ready.
@@ -89,59 +157,18 @@ final class Readiness {
     }
 
     private func announce(to link: WorkerLink) {
-        link.send(.ready(isReady), fields: isInShutdownDelay && canServe ? .shuttingDown : ControlFields())
-    }
-
-    func workerBecameReady(_ link: WorkerLink) {
-        announce(to: link)
-        if !admitsTunnels { link.send(.admitTunnels(false)) }
-    }
-
-    func shutdownDelayEnded() {
-        isInShutdownDelay = false
-        admitsTunnels = false
-        announce()
-    }
-
-    /// Takes the node out of use, or back into it.
-    func setOutOfUse(_ isOut: Bool) {
-        guard isOut != isOutOfUse else { return }
-        isOutOfUse = isOut
-        parts.log.info(.server, isOut ? "taken out of service" : "back in service")
-        serviceChanged()
-        outOfUseChanged()
-    }
-
-    /// Call it when the other nodes have changed. A single node stays ready despite its own mistake, since traffic has no better place.
-    func reconsider() {
-        let hasOtherNodes = cluster()?.activeNodes.isEmpty == false
-        let refuses = closure == .ownMistake ? hasOtherNodes : closure != nil
-        if exchange(&refusesEverybody, with: refuses) == refuses { placeAgents() } else { serviceChanged() }
-    }
-
-    private func serviceChanged() {
-        announce()
-        cluster()?.setDraining(isLeaving)
-        placeAgents()
-    }
-
-    /// If all nodes refuse everybody, the agents stay, so that they serve as soon as the mistake is fixed.
-    private var wantsAgents: Bool {
-        if isOutOfUse || isEnding && !isInShutdownDelay { return false }
-        // The node can't tell which agents are revoked.
-        if closure == .lacksRecords { return false }
-        return !refusesEverybody || cluster()?.known.values.contains { $0.status == .active } != true
+        link.send(.ready(state.isReady), fields: state.isInShutdownDelay ? .shuttingDown : ControlFields())
     }
 
     /// Admits agents or sends them away.
     private func placeAgents() {
         // Other nodes must stop routing here before the agents leave.
-        if !wantsAgents, admitsTunnels, mayBeReady, let time = cluster()?.announceTime, time > .zero {
+        if !state.admitsAgents, admitsTunnels, phase == .running, let time = cluster()?.announceTime, time > .zero {
             if !announcement.isScheduled { announcement.schedule(after: time) }
             return
         }
         announcement.cancel()
-        admitTunnels(wantsAgents)
+        admitTunnels(state.admitsAgents)
     }
 
     private func admitTunnels(_ admits: Bool) {

@@ -10,8 +10,9 @@ import Testing
     private typealias Verdict = ServingRule.Verdict
     private typealias Flag = WritableKeyPath<Facts, Bool>
 
-    private let closingFlags: [Flag] = [\.hasTwoMembers, \.hasPulled, \.isStarting, \.hasLastingFolder]
-    private let waitingFlags: [Flag] = [\.awaitsPromisedCopy, \.awaitsJoin, \.isEarly, \.hasDomain, \.lacksKey, \.isEmpty]
+    private let closingFlags: [Flag] = [\.hasTwoMembers, \.hasPulled, \.isStarting, \.hasLastingFolder, \.hasOwners]
+    private let waitingFlags: [Flag] = [\.awaitsPromisedCopy, \.awaitsJoin, \.isEarly, \.isEmpty]
+    private let silent = "10.0.0.2:8003"
 
     private func closed(_ level: RecordLevel, by peer: String = "a", _ obstacle: ServingRule.Obstacle = .otherKeys) -> Verdict {
         .closed(ServingRule.Closure(lacking: level, peer: peer, obstacle: obstacle))
@@ -26,8 +27,8 @@ import Testing
         return ServingRule.Pull.allCases.flatMap { pull in announcements.map { peer(name, pull, $0) } }
     }
 
-    private func allFacts(varying flags: [Flag], peers: [Peer]) -> [Facts] {
-        var all = RecordLevel.allCases.map { Facts(held: $0, peers: peers) }
+    private func allFacts(varying flags: [Flag], peers: [Peer], silentAddress: String? = nil) -> [Facts] {
+        var all = [RecordLevel.members, .others, .guards].map { Facts(held: $0, peers: peers, silentAddress: silentAddress) }
         for flag in flags {
             all += all.map { facts in
                 var changed = facts
@@ -48,9 +49,10 @@ import Testing
         if facts.hasTwoMembers || !facts.isStarting && facts.hasPulled { return nil }
         let others = facts.peers.filter { $0.pull != .done }
         if others.contains(where: { $0.pull == .pending || $0.announcement == .pending }) { return nil }
-        if let highest = others.compactMap(\.announcement.level).max(), highest > facts.held { return highest }
+        let own = facts.hasOwners ? .guards : facts.held
+        if let highest = others.compactMap(\.announcement.level).max(), highest > own { return min(highest, .guards) }
         let isLockedOut = others.contains { $0.announcement == .olderVersion && $0.pull == .otherKeys }
-        return isLockedOut && facts.isStarting && facts.hasLastingFolder && facts.held == .members ? .others : nil
+        return isLockedOut && facts.isStarting && facts.hasLastingFolder && own == .members ? .others : nil
     }
 
     private func fault(of facts: Facts, after previous: Verdict) -> String? {
@@ -58,10 +60,12 @@ import Testing
         if verdict.closure?.lacking != lackedLevel(facts, before: previous.closure?.lacking) { return "differs from the table" }
         if ServingRule.verdict(facts, after: verdict).closure?.lacking != verdict.closure?.lacking { return "changes without a new fact" }
         let announced = ServingRule.announcement(facts, verdict)
-        if announced > facts.held { return "announces too much" }
+        if announced > (facts.held == .guards && facts.hasTwoMembers ? .clusterGuards : facts.held) { return "announces too much" }
         if verdict.closure != nil || !facts.hasLastingFolder, announced != .members { return "could close a peer" }
         if facts.awaitsPromisedCopy { return verdict == .open || verdict == .undecided ? "serves without its promised copy" : nil }
-        if case .waiting = verdict, !facts.isStarting || facts.hasTwoMembers { return "waits although it has served or shared" }
+        let isNew = facts.isStarting && facts.hasLastingFolder && facts.isEmpty && !facts.hasTwoMembers
+        if isNew, facts.silentAddress != nil, verdict == .open { return "serves although a node in its list may have its rules" }
+        if case .waiting = verdict, !isNew { return "waits although it is no empty node with a lasting folder" }
         let isPulling = facts.peers.contains { $0.pull == .pending }
         return verdict == .open && isPulling && !facts.hasSharedRecords ? "opens before its first pull has ended" : nil
     }
@@ -74,7 +78,9 @@ import Testing
     }
 
     @Test func everyCombinationWithUpToOnePeer() {
-        for peers in [[]] + allPeers(named: "a").map({ [$0] }) { check(allFacts(varying: closingFlags + waitingFlags, peers: peers)) }
+        for peers in [[]] + allPeers(named: "a").map({ [$0] }) {
+            for address in [nil, silent] { check(allFacts(varying: closingFlags + waitingFlags, peers: peers, silentAddress: address)) }
+        }
     }
 
     @Test func everyPairOfPeers() {
@@ -100,18 +106,30 @@ import Testing
         #expect(ServingRule.verdict(facts, after: .open) == closed(.guards, by: "b", .noTransfer))
     }
 
+    @Test func onlyAClusterClosesANodeWithOwnersOrGuards() {
+        for facts in [Facts(held: .others, hasOwners: true), Facts(held: .guards)] {
+            var facts = facts
+            facts.peers = [peer("a", .otherKeys, .holds(.guards))]
+            #expect(ServingRule.verdict(facts, after: .open) == .open)
+            facts.peers = [peer("a", .otherKeys, .holds(.clusterGuards))]
+            #expect(ServingRule.verdict(facts, after: .open) == closed(.guards))
+        }
+        #expect(ServingRule.announcement(Facts(held: .guards, hasTwoMembers: true, hasLastingFolder: true), .open) == .clusterGuards)
+        #expect(ServingRule.announcement(Facts(held: .others, hasOwners: true, hasLastingFolder: true), .open) == .others)
+    }
+
     @Test func anEmptyNodeWaitsAtItsStart() {
         let empty = peer("b", .done, .holds(.members))
         let table: [(name: String, facts: Facts, verdict: Verdict)] = [
-            ("the first node", Facts(isEarly: true, hasDomain: true), .open),
-            ("a join has begun", Facts(awaitsJoin: true, isEarly: true, hasDomain: true), .waiting(.searching)),
-            ("nobody answers", Facts(awaitsJoin: true, hasDomain: true), .waiting(.noAnswer)),
-            ("nobody answers, without a domain", Facts(awaitsJoin: true, lacksKey: true), .open),
-            ("nobody answers a member", Facts(hasTwoMembers: true, awaitsJoin: true, hasDomain: true), .open),
-            ("two empty nodes meet first", Facts(peers: [empty], isEarly: true, lacksKey: true), .waiting(.searching)),
-            ("a slow third node", Facts(peers: [peer("a", .pending, .pending), empty], lacksKey: true), .waiting(.searching)),
-            ("all nodes are new", Facts(peers: [empty], hasDomain: true), .open),
-            ("one of them has other keys", Facts(peers: [peer("a", .otherKeys, .holds(.members))], hasDomain: true), .open),
+            ("the first node", Facts(isEarly: true), .open),
+            ("a join has begun", Facts(silentAddress: silent, isEarly: true), .waiting(.searching)),
+            ("nobody answers", Facts(silentAddress: silent), .waiting(.noAnswer(from: silent))),
+            ("only an empty node answers", Facts(peers: [empty], silentAddress: silent), .waiting(.noAnswer(from: silent))),
+            ("nobody answers a member", Facts(hasTwoMembers: true, silentAddress: silent), .open),
+            ("two empty nodes meet first", Facts(peers: [empty], isEarly: true), .waiting(.searching)),
+            ("a slow third node", Facts(peers: [peer("a", .pending, .pending), empty]), .waiting(.searching)),
+            ("all nodes are new", Facts(peers: [empty]), .open),
+            ("one of them has other keys", Facts(peers: [peer("a", .otherKeys, .holds(.members))]), .open),
             ("a promised copy is on its way", Facts(awaitsPromisedCopy: true, awaitsJoin: true), .waiting(.searching)),
             ("nobody has it", Facts(peers: [empty], awaitsPromisedCopy: true), .waiting(.promisedCopy(.noTransfer))),
             (
@@ -122,6 +140,7 @@ import Testing
         for row in table {
             var facts = row.facts
             facts.isStarting = true
+            facts.hasLastingFolder = true
             facts.isEmpty = true
             #expect(ServingRule.verdict(facts, after: .open) == row.verdict, "\(row.name)")
         }

@@ -31,7 +31,8 @@ import Testing
         state.waiting = [.init(kind: .upstream, descriptor: 7, peer: Array(repeating: 9, count: 18))]
         state.control = .init(path: "/run/piko/server.sock", descriptor: 8)
         state.askers = [9, 10]
-        state.cluster = .init(nodeID: "node-1", datagrams: 13, listener: 14, snapshot: 15, hasJoined: true, isDraining: false)
+        state.cluster = .init(
+            nodeID: "node-1", datagrams: 13, listener: 14, snapshot: 15, hasJoined: true, isDraining: false, hasPulled: true)
         for index in 0..<tunnels {
             state.tunnels.append(
                 RegisteredTunnel(

@@ -5,7 +5,6 @@ import json
 import socket
 import subprocess
 import time
-from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -13,21 +12,13 @@ from peer.http1 import request
 from programs import BIN, SLOW, address_of
 from support.by_hand import DENIED, NO_AGENT, RIGHT, WRONG, machines  # noqa: F401
 from support.domain import DEADLINE
-from support.releases import VERSION_0_10_0, built
+from support.releases import PREVIOUS, built
 
 KEYS = {"missing": None, "wrong": WRONG, "right": RIGHT}
 # A node with records waits 5 s for cluster.join.
 BEYOND_THE_USUAL_WAIT = 6
 NEEDS_KEY = "serves nobody; copy the records key of a running node to "
 TEMPORARY = {"PIKO_STATE_IS_TEMPORARY": "1"}
-
-
-@pytest.fixture
-def queue():
-    """Sends a visitor to the private endpoint. The request waits until the node admits it."""
-    pool = ThreadPoolExecutor()
-    yield lambda node: pool.submit(node.visit, "private", 6 * DEADLINE)
-    pool.shutdown(wait=False)
 
 
 def serves_nobody(node, advice):
@@ -43,6 +34,19 @@ def needs_key(node):
     text = serves_nobody(node, NEEDS_KEY)
     assert f"{node.state}/records.key," in text
     return text
+
+
+def awaits(node, silent):
+    """Waits until the node names this entry of cluster.join."""
+    serves_nobody(node, f"{silent} in cluster.join has not answered")
+    assert not node.is_listening
+
+
+def keeps_waiting(*nodes):
+    deadline = time.monotonic() + BEYOND_THE_USUAL_WAIT
+    while time.monotonic() < deadline:
+        assert not any(node.is_ready or node.is_listening for node in nodes)
+        time.sleep(0.2)
 
 
 def has_met(node, other):
@@ -62,24 +66,101 @@ def keeps_serving(node):
 
 @pytest.mark.parametrize("key", KEYS)
 @pytest.mark.parametrize("peer", ["answers", "is dead"])
-def test_an_empty_node_serves_only_with_its_clusters_records(machines, queue, peer, key):
+def test_an_empty_node_serves_only_with_its_clusters_records(machines, peer, key):
     first = machines.found()
     if peer == "is dead":
         first.server.kill()
-    node = machines["b"].start(KEYS[key])
-    visitor = queue(node) if key == "right" else None
-
+    node = machines["b"].start(KEYS[key], join="ab")
     if peer == "is dead":
-        if visitor:
-            assert not wait([visitor], BEYOND_THE_USUAL_WAIT).done
-        serves_nobody(node, "serves nobody; start a node in cluster.join")
+        awaits(node, first.gossip)
         first.start(RIGHT, join="a")
-    if visitor:
-        assert visitor.result() == DENIED
-    else:
-        assert ("copy it to that node instead" in needs_key(node)) == (key == "wrong")
+    if key != "right":
+        assert "to that node" not in needs_key(node)
         assert not node.is_listening
         node.give_key(RIGHT)
+    node.wait_guarded()
+
+
+@pytest.mark.parametrize("has_domain", [True, False], ids=["domain", "no domain"])
+def test_rebuilt_nodes_that_meet_only_each_other_wait_for_the_third(machines, has_domain):
+    machines.has_domain = has_domain
+    first = machines.found()
+    first.server.kill()
+    rebuilt = [machines[name].launch(RIGHT) for name in "bc"]
+    for node in rebuilt:
+        awaits(node.wait_started(), first.gossip)
+        node.wait(lambda node=node: node.status("records")["peers"])
+    keeps_waiting(*rebuilt)
+    first.start(RIGHT)
+    for node in rebuilt:
+        node.wait_guarded()
+
+
+def test_a_revocation_and_a_restart_do_not_end_the_wait(machines):
+    node = machines["b"].start(RIGHT, join="ab")
+    awaits(node, machines["a"].gossip)
+    node.call_api("POST", "revocations", {"jti": "stolen"})
+    assert node.status("records")["records"] == 1
+    assert node.server.stop() == 0
+    awaits(node.start(RIGHT, join="ab"), machines["a"].gossip)
+
+
+def test_the_wait_outlasts_the_join_timeout_and_a_name_without_an_address(machines):
+    flags = ["--cluster.join", "no-such-host..invalid:1", "--cluster.join-timeout", "1s", "--cluster.abort-if-join-fails=false"]
+    node = machines["a"].start(RIGHT, *flags, join="a")
+    awaits(node, "no-such-host..invalid:1 (no address)")
+    keeps_waiting(node)
+
+
+def test_a_staggered_first_install(machines):
+    a, b, c = machines
+    awaits(a.start(RIGHT), b.gossip)
+    awaits(b.start(RIGHT), c.gossip)
+    awaits(a, c.gossip)
+    c.start(RIGHT)
+    for node in machines:
+        assert node.wait_ready().visit("public") == NO_AGENT
+
+
+def test_one_member_is_enough_for_a_new_node(machines):
+    machines["a"].start(RIGHT, join="a").wait_ready()
+    assert machines["b"].start(RIGHT, join="abc").wait_ready().visit("public") == NO_AGENT
+
+
+def test_a_node_answers_at_an_address_that_it_does_not_advertise(machines):
+    """Its names also have AAAA records where /etc/hosts has them, and nobody answers there."""
+    pair = [machines["a"], machines["b"]]
+    ports = [node.gossip.split(":")[1] for node in pair]
+    for node, port in zip(pair, ports):
+        flags = ["--cluster.gossip.bind-addr", f"0.0.0.0:{port}", "--cluster.gossip.advertise-addr", f"127.0.0.2:{port}"]
+        node.launch(RIGHT, *flags, "--cluster.join", ",".join(f"localhost:{port}" for port in ports))
+    for node in pair:
+        assert node.wait_started().wait_ready().visit("public") == NO_AGENT
+
+
+def test_a_new_node_with_a_rule_closes_no_server_with_users(machines):
+    server = machines["a"].start(RIGHT, join="a").wait_ready()
+    server.succeeds("users", "invite", "ada")
+    new = machines["b"].start(WRONG, join="b").wait_ready()
+    new.add_rule()
+    new.list_peers("ab")
+    new.succeeds("server", "reload")
+    has_met(server, new)
+    keeps_serving(server)
+
+
+@pytest.mark.parametrize("change", ["users invite ada", "rules add other --allow-ip 192.0.2.1"])
+def test_a_rebuilt_node_closes_despite_a_change_before_it_met_its_cluster(machines, change):
+    node, peer = machines.pair()
+    node.add_rule()
+    peer.server.kill()
+    node.lose_disk()
+    node.start(WRONG, join="a").wait_ready().succeeds(*change.split())
+    peer.start(RIGHT, join="ab")
+    needs_key(node)
+    node.wait(lambda: node.visit("private") == DENIED)
+    peer.wait_guarded()
+    node.give_key(RIGHT)
     node.wait_guarded()
 
 
@@ -175,14 +256,14 @@ def test_a_waiting_node_keeps_a_port_that_the_kernel_chose(machines):
     socket.create_connection(address_of(node.ready["upstream_addr"])).close()
 
 
-def test_the_socket_of_a_service_manager_listens_for_the_next_process(machines):
+def test_the_socket_of_a_service_manager_keeps_listening(machines):
     machines.found()
     node = machines["b"]
     with socket.create_server(("127.0.0.1", node.port)) as port:
         wrapper = ["/bin/bash", "-c", f'LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=proxy exec "$@" 3<&{port.fileno()}', "bash"]
         options = {"wrapper": wrapper, "inherits": [port.fileno()]}
         needs_key(node.start(None, **options))
-        assert not node.is_listening
+        assert node.is_listening and port.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN)
         assert node.server.stop() == 0 and node.is_listening
 
         needs_key(node.start(None, **options))
@@ -222,7 +303,7 @@ def test_an_unusable_key_counts_as_a_wrong_one(machines):
 
 def test_a_waiting_node_can_begin_a_new_cluster(machines):
     node = machines["a"].start(RIGHT)
-    serves_nobody(node, "list only this node")
+    serves_nobody(node, "list only running nodes")
     node.list_peers("a")
     node.succeeds("server", "reload")
     node.wait_ready()
@@ -245,7 +326,12 @@ def test_a_stray_node_closes_no_pair(machines, environment):
     has_met(pair[0], stray)
     keeps_serving(pair[0])
     if environment:
-        return
+        # No record shows that this pod has shared records, and after the upgrade it can pull from nobody.
+        assert pair[1].server.stop() == 0
+        wait_gone(pair[0], pair[1])
+        pair[0].succeeds("server", "upgrade")
+        has_met(pair[0], stray)
+        return keeps_serving(pair[0])
     # After a power cut, one member meets only the stray.
     for node in pair:
         node.server.kill()
@@ -274,7 +360,7 @@ def test_the_start_of_the_chart_and_a_rolling_change_of_the_key(machines, enviro
     machines.has_domain, machines.environment = not environment, environment
 
     def launch(node, key):
-        return node.launch(key, "--cluster.ready-timeout", "1m", join="ab")
+        return node.launch(key, *(["--cluster.ready-timeout", "1m"] if environment else []), join="ab")
 
     def stop(node):
         assert node.server.stop() == 0
@@ -319,16 +405,18 @@ def test_the_only_survivor_of_a_cluster_without_records_is_ready(machines):
     survivor.succeeds("server", "backup", survivor.state.parent / "piko.backup")
 
 
-def test_an_empty_node_without_a_domain_serves_alone(machines):
+@pytest.mark.parametrize("lacking", ["cluster key", "lasting folder"])
+def test_a_node_that_can_have_no_shared_records_serves_alone(machines, lacking):
     machines.has_domain = False
-    keeps_serving(machines["a"].start(None))
+    machines.environment = TEMPORARY if lacking == "lasting folder" else {}
+    keeps_serving(machines["a"].start(None, has_cluster_key=lacking != "cluster key"))
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("older", ["a", "b"], ids=["older cluster", "older empty node"])
 def test_an_empty_node_in_a_mixed_cluster(machines, older):
-    programs = {"a": BIN, "b": BIN, older: built(VERSION_0_10_0)}
+    programs = {"a": BIN, "b": BIN, older: built(PREVIOUS)}
     first = machines.found(programs=programs["a"])
     node = machines["b"].start(None, programs=programs["b"])
     needs_key(node)
@@ -347,15 +435,25 @@ def test_an_empty_node_in_a_mixed_cluster(machines, older):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1800)
-def test_the_note_of_a_node_that_was_rolled_back_closes_nobody(machines):
-    stray, _ = machines.pair()
+@pytest.mark.parametrize("change", ["users invite ada", "rules add private --allow-ip 192.0.2.1"])
+def test_a_pair_closes_and_opens_a_node_of_the_previous_release(machines, change):
+    first, _ = machines.pair()
+    first.succeeds(*change.split())
+    node = machines["c"].start(None, programs=built(PREVIOUS))
+    needs_key(node)
+    node.give_key(RIGHT)
+    node.wait_ready().wait(lambda: node.visit("public") == NO_AGENT)
+    assert node.visit("private") == (DENIED if change.startswith("rules") else NO_AGENT)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1800)
+def test_a_new_node_of_the_previous_release_closes_no_server_with_users(machines):
+    node = machines["a"].start(RIGHT, join="a").wait_ready()
+    node.succeeds("users", "invite", "ada")
+    stray = machines["b"].start(WRONG, join="b", programs=built(PREVIOUS)).wait_ready()
     stray.add_rule()
-    stray.wait(lambda: "//holds 2" in stray.ask_admin("/status/gossip/nodes/local").body.decode())
-    stray.succeeds("server", "upgrade", "--binary", built(VERSION_0_10_0) / "piko")
-    # Its own announcement would close the new node.
-    machines["b"].server.stop()
-    node = machines["c"].start(WRONG, join="c").wait_ready()
-    node.list_peers("ac")
+    node.list_peers("ab")
     node.succeeds("server", "reload")
     has_met(node, stray)
     keeps_serving(node)

@@ -18,8 +18,6 @@ final class GuardTable: NodeFeature {
     private(set) var ownWorkers: Set<UInt32> = []
     /// The last shared settings that this version could read.
     private var settings: SettingsRecords?
-    /// Set from the moment when the node closes until the settings that it has obtained are in force.
-    private var lacksRecords = false
     private var contests: [String: UInt64] = [:]
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -53,17 +51,14 @@ final class GuardTable: NodeFeature {
 
     func start() {
         readRules(parts.records.records(of: .rule).map(\.key))
+        readiness.reconsider()
+        readiness.closesEndpointsChanged = { [unowned self] in update() }
         update()
         // After an upgrade, a node without a state folder lacks its records for a moment. Its workers keep what they have.
         if parts.records.whyWritesWouldNotLast == nil { send(to: processes.workers) }
     }
 
     func configurationChanged() { update() }
-
-    func recordsStateChanged() {
-        let standing = parts.records.standing
-        if standing.areRulesLost || standing.isClosed || lists.contains(Self.lossClosure) { update() } else { explainRefusals() }
-    }
 
     func workerJoined(_ process: WorkerProcess) {
         ownWorkers.insert(process.worker)
@@ -104,8 +99,9 @@ final class GuardTable: NodeFeature {
         next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
         next += contested.flatMap(\.rivalRules)
         next += Set(formers.closed.keys).union(absent.closed.keys.map(OwnerName.tenant)).sorted().map(Self.closing)
-        lacksRecords = parts.records.standing.isClosed || lacksRecords && shared.failure == nil && !shared.areInForce
-        if parts.records.standing.areRulesLost || lacksRecords { next.insert(Self.lossClosure, at: 0) }
+        readiness.settings = ServingState.Settings(
+            failure: shared.failure, lacksSharedGuard: shared.failure != nil && next.contains(Self.closure), isProxyClosed: isProxyClosed)
+        if readiness.state.closesEndpoints { next.insert(Self.lossClosure, at: 0) }
         next.removeAll { !$0.entries.contains(where: \.isGuard) && $0.affinity == nil }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
@@ -113,34 +109,14 @@ final class GuardTable: NodeFeature {
         fields += contestedPatterns.map { "the rule for \($0)" }
         contests = Dictionary(fields.map { ($0, contests[$0] ?? StateFolder.now) }) { first, _ in first }
 
-        readiness.closure = closure(under: next)
-        explainRefusals()
         guard next != lists else { return }
         let before = exchange(&lists, with: next)
         send(to: processes.workers.filter { ownWorkers.contains($0.worker) }, after: before)
         send(to: processes.workers.filter { !ownWorkers.contains($0.worker) })
     }
 
-    private func closure(under lists: [GuardList]) -> Readiness.Closure? {
-        if lacksRecords { return .lacksRecords }
-        if shared.failure != nil, lists.contains(Self.closure) { return .sharedGuard }
-        return isClosedByMistake ? .ownMistake : nil
-    }
-
-    private func explainRefusals() { readiness.whyNobodyIsServed = parts.records.standing.whyNobodyIsServed ?? settingsRefusal }
-
-    /// Why the node's settings keep it from serving anybody.
-    private var settingsRefusal: String? {
-        if let failure = shared.failure, parts.ports.holdsTraffic || readiness.closure == .sharedGuard {
-            return "cannot use the shared settings: \(failure); fix that and reload"
-        }
-        return isClosedByMistake ? "a mistake in proxy.auth denies all access; see piko server status problems" : nil
-    }
-
-    /// Whether the rules are lost, or the start has closed the proxy port and visitors have no other way in.
-    private var isClosedByMistake: Bool {
-        // While the node catches up, a peer may still supply the rules.
-        if parts.records.standing.areRulesLost, parts.records.progress != .catchingUp { return true }
+    /// Whether the start has closed the proxy port, and visitors have no other way in.
+    private var isProxyClosed: Bool {
         let config = lifecycle.setup.config
         guard config.proxy.auth.isClosed else { return false }
         let hasOpenWay = config.proxy.visitors.isHTTPPublic || config.proxy.passthrough.isEnabled || !config.proxy.ports.isEmpty

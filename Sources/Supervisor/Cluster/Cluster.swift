@@ -122,6 +122,7 @@ final class Cluster {
         let configuration = GossipConfiguration(config)
         keys = configuration.keys
         var hasJoined = taken.hasJoined
+        records.hadPulledBeforeUpgrade = taken.hasPulled
         do throws(GossipSnapshotError) {
             machine = try GossipMachine(
                 snapshot: snapshot, configuration: configuration, seed: Random.number(), now: node.loop.now)
@@ -171,6 +172,14 @@ final class Cluster {
     }
 
     private func joinAll() { handle(.join((configuredPeers + formerPeers).map { GossipAddress($0) })) }
+
+    /// An address in `cluster.join` at which no live node is known. A node's version arrives after the node, and says whether to ask it.
+    var silentJoinAddress: String? {
+        join.silence { address in
+            guard let id = machine.livingNode(at: GossipAddress(address.description)), let other = known[id] else { return false }
+            return !other.version.isEmpty && (other.status == .active || other.status == .draining)
+        }
+    }
 
     private static func makeJoin(
         _ node: Node, _ config: ServerConfig, _ port: GossipPort, _ advertised: AdvertisedAddresses, hasJoined: Bool, hasServed: Bool
@@ -233,10 +242,7 @@ final class Cluster {
         if isDraining != owner.isLeaving { setDraining(owner.isLeaving) }
         handle(.timer)
         book.start()
-        var readyTimeout = config.cluster.readyTimeout.usual
-        if !config.server.domain.isEmpty, !records.isInUse, !records.hasTwoMembers {
-            readyTimeout = config.cluster.readyTimeout.forEmptyNode(joinTimeout: config.cluster.joinTimeout)
-        }
+        let readyTimeout = config.cluster.readyTimeout.usual
         join.start(timeout: config.cluster.joinTimeout, readyTimeout: readyTimeout, isNeeded: config.cluster.abortsIfJoinFails)
         rebalance?.start()
     }
@@ -389,7 +395,8 @@ final class Cluster {
     /// What is handed over, without descriptors.
     var taken: TakenState.Cluster {
         TakenState.Cluster(
-            nodeID: id, datagrams: -1, listener: -1, snapshot: -1, hasJoined: join.state == .joined, isDraining: isDraining)
+            nodeID: id, datagrams: -1, listener: -1, snapshot: -1, hasJoined: join.state == .joined, isDraining: isDraining,
+            hasPulled: records.hasEverPulled)
     }
 
     /// The core's state, for a rehearsal.
@@ -412,6 +419,7 @@ final class Cluster {
         owner.announceReadiness()
         guard join.state != .joining || !join.holdsReadiness else { return }
         switch join.state {
+        case .joining where records.standing.lacksFirstCopy: break
         case .joined: log.info(.cluster, "joined") { $0.field("nodes", known.count + 1) }
         case .joining: log.warn(.cluster, "no node in cluster.join has answered yet; this node is ready anyway")
         case .failed:
@@ -422,7 +430,7 @@ final class Cluster {
                     $0.field("hint", "check that the gossip port is open for TCP and UDP, and that all nodes have the same cluster key")
                 }
                 owner.end(status: 1)
-            } else {
+            } else if !records.standing.lacksFirstCopy {
                 log.error(.cluster, "no node of cluster.join was reached in time; running alone and retrying") {
                     $0.field("join", config.join)
                 }

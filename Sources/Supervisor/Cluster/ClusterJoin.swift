@@ -21,6 +21,8 @@ final class ClusterJoin {
     private let loop: Loop
     private let resolver: Resolver
     private var addresses: [BindAddress]
+    /// What each of `addresses` resolved to last.
+    private var resolved: [BindAddress: [SocketAddress]] = [:]
     private let isOwn: (SocketAddress) -> Bool
     private var timer: CallbackTimer?
     private var limit: CallbackTimer?
@@ -85,6 +87,7 @@ final class ClusterJoin {
     func change(_ addresses: [BindAddress]) {
         guard addresses != self.addresses else { return }
         self.addresses = addresses
+        resolved = [:]
         pause = Self.pauseFirst
         lookUp()
     }
@@ -97,6 +100,15 @@ final class ClusterJoin {
         limit = nil
         patience = nil
         changed()
+    }
+
+    /// Names the first address that has not answered. The node's own addresses count as answered.
+    func silence(hasAnswered: (SocketAddress) -> Bool) -> String? {
+        for address in addresses {
+            let entry = JoinEntry(text: address.settingText, addresses: resolved[address] ?? [])
+            if let silence = entry.silence(hasAnswered: { hasAnswered($0) || isOwn($0) }) { return silence }
+        }
+        return nil
     }
 
     func stop() {
@@ -118,6 +130,7 @@ final class ClusterJoin {
             resolver.resolve(host: address.host, port: address.port) { [weak self] answer in
                 guard let self, round == self.round else { return }
                 left -= 1
+                resolved[address] = try? BindPlan.distinct(answer.get())
                 switch answer {
                 case .success(let list): all += list
                 case .failure(let error):

@@ -15,7 +15,8 @@ import PikoTelemetry
 final class SharedSettings: NodeFeature {
     private let parts: NodeParts
     private let editor: SettingsEditor
-    private let releaseTraffic: () -> Void
+    /// Called after each attempt to follow the record.
+    private let attemptEnded: () -> Void
     private let adminAccess: AdminAccessWatch
     private var timer: CallbackTimer?
     /// Why the record is not in force here.
@@ -37,15 +38,14 @@ final class SharedSettings: NodeFeature {
     /// A port may have become free, or a file may have changed.
     private static let retryTime = Duration.seconds(60)
 
-    init(_ parts: NodeParts, editor: SettingsEditor, releaseTraffic: @escaping () -> Void) {
+    init(_ parts: NodeParts, editor: SettingsEditor, attemptEnded: @escaping () -> Void) {
         self.parts = parts
         self.editor = editor
-        self.releaseTraffic = releaseTraffic
+        self.attemptEnded = attemptEnded
         adminAccess = AdminAccessWatch(parts) { editor.running }
     }
 
     func start() {
-        releaseIfCurrent()
         timer = CallbackTimer(parts.loop) { [unowned self] in follow() }
         timer?.schedule(after: .zero)
         parts.calls.serve(Self.checkCall) { [unowned self] request, _, reply in
@@ -88,7 +88,6 @@ final class SharedSettings: NodeFeature {
     }
 
     func recordsStateChanged() {
-        releaseIfCurrent()
         if parts.ports.holdsTraffic || awaitsRecovery { timer?.schedule(after: .zero) }
     }
 
@@ -175,14 +174,6 @@ final class SharedSettings: NodeFeature {
     /// It reads files, so ask only while the node serves nobody.
     var areInForce: Bool { parts.records.value(Self.key) == nil || !editor.isBusy && (try? current()).map(isInForce) == true }
 
-    /// A starting node serves only once it has caught up, and has applied the settings that it missed.
-    private func releaseIfCurrent() {
-        guard parts.ports.holdsTraffic, parts.records.progress != .catchingUp else { return }
-        // After a loss, the node's files count, and `GuardTable` refuses the visitors.
-        if parts.records.standing.areRulesLost { return releaseTraffic() }
-        if areInForce { releaseTraffic() }
-    }
-
     private func follow() {
         guard parts.records.value(Self.key) != nil else { return answerWaiting("has not received the settings yet") }
         guard editor.begin() else {
@@ -256,7 +247,7 @@ final class SharedSettings: NodeFeature {
         self.failure = failure
         differences = found ?? differences
         failureChanged()
-        if failure == nil { releaseIfCurrent() } else { parts.ports.refuseHeldTraffic() }
+        attemptEnded()
         if let complaint, complaint != before {
             since = StateFolder.now
             parts.log.warn(.cluster, "this node's settings differ from the cluster's") { $0.field("err", complaint) }

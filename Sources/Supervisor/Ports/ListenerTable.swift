@@ -81,8 +81,8 @@ final class ListenerTable {
     }
 
     /// Takes over a listening socket.
-    func adopt(_ kind: ListenerKind, _ descriptor: consuming OwnedDescriptor) {
-        sockets.append(ListeningSocket(kind, descriptor))
+    func adopt(_ kind: ListenerKind, _ descriptor: consuming OwnedDescriptor, isServiceManagers: Bool = false) {
+        sockets.append(ListeningSocket(kind, descriptor, isServiceManagers: isServiceManagers))
     }
 
     /// What the address means: for a name, its addresses. `done` is called at once, or when the name is looked up.
@@ -227,18 +227,16 @@ final class ListenerTable {
         try acceptFromNew()
     }
 
-    /// Call it before `accept`.
-    func holdTraffic() { holdsTraffic = true }
-
-    /// For a wait without a limit. Clients would hang in the kernel's queue, but after a refusal they try their next address.
-    func refuseHeldTraffic() {
-        guard holdsTraffic else { return }
-        refusesTraffic = true
-        for socket in sockets where socket.kind != .udp && socket.kind.carriesTraffic { socket.stopListening() }
+    /// Begin before `accept`. `refusing` is for a long wait: clients would hang in the kernel's queue, but after a refusal they try
+    /// their next address.
+    func holdTraffic(refusing: Bool) {
+        holdsTraffic = true
+        refusesTraffic = refusing
+        for socket in sockets where socket.kind != .udp && socket.kind.carriesTraffic {
+            // `accept` tries again, and reports a failure.
+            if refusing { socket.stopListening() } else { try? socket.listenAgain() }
+        }
     }
-
-    /// Call it before the process ends, because a service manager keeps its sockets for the next one.
-    func listenAgain() { for socket in sockets { try? socket.listenAgain() } }
 
     func releaseTraffic() throws(SystemError) {
         holdsTraffic = false
@@ -249,7 +247,7 @@ final class ListenerTable {
 
     /// A socket that the loop can't take stays open, and is tried again every second. Its clients wait in the kernel's queue.
     private func acceptFromNew() throws(SystemError) {
-        if refusesTraffic { refuseHeldTraffic() }
+        if refusesTraffic { holdTraffic(refusing: true) }
         guard let acceptor else { return }
         var failure: SystemError?
         for socket in sockets where socket.kind != .udp && !(holdsTraffic && socket.kind.carriesTraffic) {
@@ -314,9 +312,12 @@ final class ListeningSocket {
     private var listener: Listener?
     private var port: AcceptingPort?
     private var isListening = true
+    /// systemd shares such a socket, and fails the socket's unit if it stops listening.
+    private let isServiceManagers: Bool
 
-    fileprivate init(_ kind: ListenerKind, _ descriptor: consuming OwnedDescriptor) {
+    fileprivate init(_ kind: ListenerKind, _ descriptor: consuming OwnedDescriptor, isServiceManagers: Bool = false) {
         self.kind = kind
+        self.isServiceManagers = isServiceManagers
         address = SocketAddress.name(of: descriptor.raw)
         bound = consume descriptor
     }
@@ -340,7 +341,7 @@ final class ListeningSocket {
 
     /// Only before `accept`. A Unix socket has no address, and could never listen again.
     fileprivate func stopListening() {
-        guard isListening, let address, let number = bound?.raw else { return }
+        guard isListening, !isServiceManagers, let address, let number = bound?.raw else { return }
         Listener.stopListening(number, keeping: address)
         isListening = false
     }

@@ -10,9 +10,11 @@ enum RecordLevel: UInt64, CaseIterable, Comparable {
     case others
     /// A record that keeps somebody out, or once did.
     case guards
+    /// Only announced: the node has guards, and has been in a cluster. Version 0.11.0 reads it as `guards`.
+    case clusterGuards
 
     /// A level of a later version counts as the highest.
-    init(announced: UInt64) { self = RecordLevel(rawValue: announced) ?? .guards }
+    init(announced: UInt64) { self = RecordLevel(rawValue: announced) ?? .clusterGuards }
 
     static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
 }

@@ -1,6 +1,7 @@
 // The node's records, as features read and write them. See docs/dev/records.md.
 
 import PikoBase
+import PikoOwners
 import PikoReactor
 import PikoRecords
 
@@ -49,6 +50,10 @@ final class RecordStore: ReplicaHost {
     private(set) var members: [String: MemberRecord] = [:]
     /// Whether the disk had no records when this program started.
     private(set) var startedEmpty = true
+    /// Whether the disk had nothing but what a node may store while it waits for its cluster.
+    private(set) var startedUnconfigured = true
+    /// Whether the previous program had pulled another node's records. Without a lasting folder, no record shows that.
+    var hadPulledBeforeUpgrade = false
     private(set) var writes: (complete: UInt64, incomplete: UInt64, refused: UInt64) = (0, 0, 0)
     private(set) var openWrites = 0
     private(set) lazy var replica = Replica(author: RecordAuthor(node: "", run: Random.number()), host: self)
@@ -87,6 +92,7 @@ final class RecordStore: ReplicaHost {
         keyring.refresh()
         log.refresh()
         startedEmpty = !isInUse
+        startedUnconfigured = !isConfigured
     }
 
     /// The stored records, for decisions before the node exists. Damage is reported when the node reads them again.
@@ -108,6 +114,10 @@ final class RecordStore: ReplicaHost {
     var count: Int { map.count - map.count(of: .node) }
     var isInUse: Bool { count > 0 || map.all.contains { $0.key.kind != .node } }
 
+    var hasOwners: Bool { map.count(of: .user) + map.count(of: .tenant) > 0 }
+    /// A node that waits for its cluster refuses these writes. It does store revocations, so those prove nothing.
+    var isConfigured: Bool { hasOwners || map.count(of: .rule) + map.count(of: .settings) > 0 }
+
     var level: RecordLevel { hasHadGuard || log.areRulesLost ? .guards : isInUse ? .others : .members }
     /// Whether the records show that this node has been in a cluster.
     var hasTwoMembers: Bool { members.count >= 2 }
@@ -122,6 +132,7 @@ final class RecordStore: ReplicaHost {
     var isCaughtUp: Bool { progress == .caughtUp }
     /// Whether this program has pulled another node's records.
     var hasMetPeer: Bool { standing.hasMetPeer }
+    var hasEverPulled: Bool { hasMetPeer || hadPulledBeforeUpgrade }
     /// The other live nodes that share records.
     var peers: [String] { standing.peers }
     /// The members whose version has no records.

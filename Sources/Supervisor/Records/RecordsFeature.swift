@@ -22,6 +22,8 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private let report: RecordsReport
     /// Nil while the feature does not run.
     private var started: Instant?
+    /// The start, or the end of the wait for a first copy.
+    private var catchUpBegan = Instant(nanoseconds: 0)
     private var nextAnnouncement = Instant(nanoseconds: 0)
     private lazy var follower = CallbackTimer(parts.loop) { [unowned self] in follow() }
     private lazy var announcer = CallbackTimer(parts.loop) { [unowned self] in announce() }
@@ -54,6 +56,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     func start() {
         started = parts.loop.now
+        catchUpBegan = parts.loop.now
         formerPeers.read()
         cluster()?.digests.changed = { [unowned self] in if started != nil { follower.schedule(after: .zero) } }
         // The other features have not started yet, and read the state themselves.
@@ -127,7 +130,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         if standing.areRulesLost != store.standing.areRulesLost { report.lossChanged() }
         standing.progress = standing.lacksFirstCopy ? .catchingUp : progress(standing)
         store.standing = standing
-        if standing.verdict.hasNoTimeLimit { parts.ports.refuseHeldTraffic() }
+        if standing.verdict.mayLastLong { catchUpBegan = parts.loop.now }
         if standing.progress != .catchingUp { store.holdsReadiness = false }
         if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
         seekMembers()
@@ -144,24 +147,33 @@ final class RecordsFeature: NodeFeature, OperationSource {
         facts.awaitsJoin = cluster()?.join.holdsReadiness != false
         guard hasClusterKey, let cluster = cluster() else { return facts }
         facts.held = store.level
+        facts.hasOwners = store.hasOwners
         facts.peers = relevantPeers(standing).map {
             ServingRule.Peer(name: $0.name, pull: pull(from: $0), announcement: announcement(of: $0.name, in: cluster))
         }
         facts.hasTwoMembers = store.hasTwoMembers
-        facts.hasPulled = standing.hasMetPeer
+        facts.hasPulled = standing.hasMetPeer || store.hadPulledBeforeUpgrade
         facts.isStarting = store.holdsReadiness
         facts.hasLastingFolder = store.whyWritesWouldNotLast == nil
         facts.isEarly = isEarly
-        facts.hasDomain = !lifecycle.setup.config.server.domain.isEmpty
-        facts.lacksKey = facts.hasLastingFolder && store.key == nil
-        // A revocation applies even while the node waits, but is no copy of the cluster's records.
-        facts.isEmpty = standing.hasMetPeer ? store.members.isEmpty && !store.isInUse : store.startedEmpty
+        facts.isEmpty = isEmpty(standing)
+        if facts.isStarting, facts.isEmpty, !hasWaitedEnough { facts.silentAddress = cluster.silentJoinAddress }
         return facts
     }
 
-    /// A hanging member that has announced nothing new must not delay a start.
+    private func isEmpty(_ standing: RecordStore.Standing) -> Bool {
+        standing.hasMetPeer ? store.members.isEmpty && !store.isConfigured : store.startedUnconfigured
+    }
+
+    private var hasWaitedEnough: Bool {
+        guard let started, let limit = lifecycle.setup.config.cluster.readyTimeout.explicit else { return false }
+        return parts.loop.now - started >= limit
+    }
+
+    /// A hanging member that has announced nothing new must not delay a start. To an empty node, a late announcement looks the same.
     private func relevantPeers(_ standing: RecordStore.Standing) -> [Replica.Peer] {
-        guard standing.hasMetPeer, !isEarly else { return store.replica.peers }
+        let awaitsFirstCopy = store.whyWritesWouldNotLast == nil && isEmpty(standing)
+        guard standing.hasMetPeer, !isEarly, !awaitsFirstCopy else { return store.replica.peers }
         return store.replica.peers.filter { pull(from: $0) != .pending || $0.digest != store.map.digest }
     }
 
@@ -187,7 +199,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         guard !store.isCaughtUp, hasClusterKey, let cluster = cluster(), let started else { return .caughtUp }
         let waited = parts.loop.now - started
         let isPulling = relevantPeers(standing).contains { pull(from: $0) == .pending }
-        if isPulling || store.recovery.awaitsAnswer, waited < Self.catchUpTimeMax { return store.progress }
+        if isPulling || store.recovery.awaitsAnswer, parts.loop.now - catchUpBegan < Self.catchUpTimeMax { return store.progress }
         if standing.hasMetPeer { return .caughtUp }
         let expectsNobody = formerPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
         // A member that had stopped may have come back while this node was down.

@@ -56,17 +56,17 @@ final class RecordsReport {
             return nil
         case .waiting(.searching):
             return "\(neverHad); wait until it has reached another node"
-        case .waiting(.noAnswer):
-            return "\(neverHad); start a node in cluster.join, or correct that list and reload; to begin a new cluster, list only this node"
+        case .waiting(.noAnswer(let address)):
+            return """
+                \(neverHad); \(address) in cluster.join has not answered; start that node, or correct the list and reload; \
+                to begin a new cluster, list only running nodes
+                """
         case .waiting(.promisedCopy(let obstacle)):
             return "\(neverHad); \(remedy(for: obstacle))"
         case .closed(let closure):
-            let mayHaveRightKey = closure.obstacle == .otherKeys && store.key != nil
-            let otherWay = mayHaveRightKey ? "; if this node's key is the right one, copy it to that node instead" : ""
             return """
                 this node lacks the records of node \(standing.roster.label(closure.peer)), so it serves nobody; \
-                \(remedy(for: closure.obstacle))\(otherWay); if that node does not belong here, stop it; \
-                if this node then stays closed, restart it
+                \(remedy(for: closure.obstacle)); if that node does not belong here, stop it instead, and restart this node
                 """
         }
     }
@@ -123,7 +123,8 @@ final class RecordsReport {
         }
         if store.standing.verdict != .waiting(.searching), let advice = advice(for: store.standing) {
             // Nodes that boot together wait for each other, and that wait ends by itself.
-            add("first copy", store.standing.verdict.hasNoTimeLimit ? .critical : .warning, advice)
+            let awaitsAnswer = if case .waiting(.noAnswer) = store.standing.verdict { true } else { false }
+            add("first copy", awaitsAnswer ? .warning : .critical, advice)
         }
         if store.progress == .isolated {
             var advice = "check cluster.join"

@@ -31,25 +31,29 @@ enum ServingRule {
 
     struct Facts {
         var held = RecordLevel.members
+        /// Whether the node has a user or a tenant.
+        var hasOwners = false
         var peers: [Peer] = []
         var hasTwoMembers = false
-        /// Whether this program has pulled from anyone.
+        /// Whether the node has pulled from anyone since its start.
         var hasPulled = false
         var isStarting = false
         var hasLastingFolder = false
         /// The node has joined with a token, or belongs to a restored cluster, and the records have not arrived yet.
         var awaitsPromisedCopy = false
-        /// Whether the node still waits for an answer from `cluster.join`.
+        /// Whether the node still waits for a first answer from `cluster.join`.
         var awaitsJoin = false
+        /// An address in `cluster.join` that has not answered. Nil once an explicit `cluster.ready_timeout` has passed.
+        var silentAddress: String?
         /// Whether the start was only a moment ago, so that more peers may turn up.
         var isEarly = false
-        var hasDomain = false
-        /// The state folder lasts, and has no usable records key.
-        var lacksKey = false
         /// The node had no records at its start, and no peer has supplied any. Nodes that wait write no record about themselves.
         var isEmpty = false
 
         var hasSharedRecords: Bool { hasTwoMembers || hasPulled && !isStarting }
+
+        /// Only a peer that announces more closes the node. Owners count here, but not in an announcement, so they close nobody.
+        var weight: RecordLevel { hasOwners ? max(held, .guards) : held }
     }
 
     /// Why a node can't get a peer's records.
@@ -68,8 +72,8 @@ enum ServingRule {
     enum Wait: Equatable {
         /// The search has just begun, or a transfer is under way.
         case searching
-        /// No node of `cluster.join` has answered.
-        case noAnswer
+        /// The node at this address of `cluster.join` may have the cluster's records.
+        case noAnswer(from: String)
         case promisedCopy(Obstacle)
     }
 
@@ -83,10 +87,10 @@ enum ServingRule {
         var closure: Closure? { if case .closed(let closure) = self { closure } else { nil } }
 
         /// Whether the node may stay out of service until an operator acts.
-        var hasNoTimeLimit: Bool {
+        var mayLastLong: Bool {
             switch self {
-            case .closed, .waiting(.promisedCopy): true
-            case .open, .undecided, .waiting(.searching), .waiting(.noAnswer): false
+            case .closed, .waiting(.promisedCopy), .waiting(.noAnswer): true
+            case .open, .undecided, .waiting(.searching): false
             }
         }
     }
@@ -103,7 +107,8 @@ enum ServingRule {
 
     /// What the node tells its peers. Records that end with a pod, and those of a closed node, are no reason to close another node.
     static func announcement(_ facts: Facts, _ verdict: Verdict) -> RecordLevel {
-        facts.hasLastingFolder && verdict.closure == nil ? facts.held : .members
+        guard facts.hasLastingFolder, verdict.closure == nil else { return .members }
+        return facts.held == .guards && facts.hasTwoMembers ? .clusterGuards : facts.held
     }
 
     /// The peer's level alone is no proof, because the pull may be older than its records.
@@ -117,11 +122,11 @@ enum ServingRule {
 
     private static func closure(_ facts: Facts) -> Closure? {
         let failed = facts.peers.filter(\.pull.hasFailed)
-        for level in RecordLevel.allCases.reversed() where level > facts.held {
+        for level in RecordLevel.allCases.reversed() where level > facts.weight {
             guard let peer = failed.first(where: { $0.announcement == .holds(level) }) else { continue }
-            return Closure(lacking: level, peer: peer.name, obstacle: obstacle(among: [peer]))
+            return Closure(lacking: min(level, .guards), peer: peer.name, obstacle: obstacle(among: [peer]))
         }
-        guard facts.isStarting, facts.hasLastingFolder, facts.held == .members else { return nil }
+        guard facts.isStarting, facts.hasLastingFolder, facts.weight == .members else { return nil }
         let older = failed.first { $0.announcement == .olderVersion && $0.pull == .otherKeys }
         return older.map { Closure(lacking: .others, peer: $0.name, obstacle: .otherKeys) }
     }
@@ -139,9 +144,8 @@ enum ServingRule {
     private static func wait(_ facts: Facts) -> Wait? {
         let isPulling = facts.peers.contains { $0.pull == .pending }
         if facts.awaitsPromisedCopy { return isPulling || facts.awaitsJoin ? .searching : .promisedCopy(obstacle(among: facts.peers)) }
-        guard facts.isStarting, facts.isEmpty, !facts.hasTwoMembers else { return nil }
-        guard facts.hasDomain || facts.lacksKey else { return nil }
-        if facts.hasDomain, facts.awaitsJoin { return facts.isEarly ? .searching : .noAnswer }
+        guard facts.isStarting, facts.hasLastingFolder, facts.isEmpty, !facts.hasTwoMembers else { return nil }
+        if let address = facts.silentAddress { return facts.isEarly ? .searching : .noAnswer(from: address) }
         // Two empty nodes may meet each other before they meet their cluster.
         if facts.isEarly, !facts.peers.isEmpty { return .searching }
         return isPulling ? .searching : nil

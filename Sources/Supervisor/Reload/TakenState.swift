@@ -78,6 +78,7 @@ struct TakenState {
         var snapshot: Int32
         var hasJoined: Bool
         var isDraining: Bool
+        var hasPulled = false
 
         var descriptors: [Int32] { [datagrams, listener, snapshot] }
     }
@@ -298,6 +299,7 @@ struct TakenState {
                         JSONMember("node_id", .string(cluster.nodeID)), JSONMember("datagrams", number(cluster.datagrams)),
                         JSONMember("listener", number(cluster.listener)), JSONMember("snapshot", number(cluster.snapshot)),
                         JSONMember("joined", .bool(cluster.hasJoined)), JSONMember("draining", .bool(cluster.isDraining)),
+                        JSONMember("pulled", .bool(cluster.hasPulled)),
                     ])))
         }
         return .object(members)
@@ -396,7 +398,7 @@ struct TakenState {
         Cluster(
             nodeID: try fields.text("node_id"), datagrams: try fields.number("datagrams"), listener: try fields.number("listener"),
             snapshot: try fields.number("snapshot"), hasJoined: json?["joined"] == .bool(true),
-            isDraining: json?["draining"] == .bool(true))
+            isDraining: json?["draining"] == .bool(true), hasPulled: json?["pulled"] == .bool(true))
     }
 
     private static func socket(_ fields: Fields) throws(StateError) -> Socket {

@@ -30,7 +30,7 @@ class Machine:
     def start(self, *arguments, **options):
         return self.launch(*arguments, **options).wait_started()
 
-    def launch(self, key, *flags, join=None, programs=BIN, wrapper=(), is_folder_in_file=False, **options):
+    def launch(self, key, *flags, join=None, programs=BIN, wrapper=(), is_folder_in_file=False, has_cluster_key=True, **options):
         """`key` is the records key. `join` has the names in `cluster.join`."""
         self.state.mkdir(0o700, exist_ok=True)
         if key:
@@ -43,7 +43,8 @@ class Machine:
             line += ["--server.state-dir", self.state]
         line += ["--server.workers", 1, "--io-backend", "epoll", "--grace-period", "1s"]
         line += ["--proxy.bind-addr", f"127.0.0.1:{self.port}", "--admin.bind-addr", "127.0.0.1:0", "--cluster.join-timeout", "5m"]
-        line += ["--cluster.gossip.secret-keys", "a key for the nodes of the test 0123456789"]
+        if has_cluster_key:
+            line += ["--cluster.gossip.secret-keys", "a key for the nodes of the test 0123456789"]
         line += ["--domain", "localhost", *own_certificate()] if self.group.has_domain else ["--upstream.bind-addr", "127.0.0.1:0"]
         command = [*wrapper, programs / "piko", "server", *line, *flags]
         self.server = Program(command, name=f"node {self.name}", environment=self.group.environment, **options)
