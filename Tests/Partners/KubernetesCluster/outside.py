@@ -43,11 +43,16 @@ def new_namespace(cluster):
     prepare()
     cluster.namespace("piko")
     secret("piko", "roots", **{"ca.crt": Path(ROOTS).read_text()})
+    add_disks(cluster, 6)
+
+
+def add_disks(cluster, count):
+    """Empty volumes, for claims of any namespace."""
     here = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}]}
-    disks = [cluster.folder / f"disk-{secrets.token_hex(4)}" for _ in range(6)]
+    disks = [cluster.folder / f"disk-{secrets.token_hex(4)}" for _ in range(count)]
     for disk in disks:
         disk.mkdir()
-    apply("piko", *({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": disk.name}, "spec": {
+    apply("default", *({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": disk.name}, "spec": {
         "capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": str(disk)},
         "nodeAffinity": {"required": here}}} for disk in disks))
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from cluster import run, wait_until
 from enclosure import ROOT
+from outside import add_disks
 from report import expect, ok
 from workloads import DOMAIN, Client, Load, apply, helm, service, start_demo, with_tls
 
@@ -33,6 +34,49 @@ def installs(cluster):
     with ThreadPoolExecutor(3) as pool:
         results = list(pool.map(install, range(10)))
     expect(results == [[3, 3, 3]] * 10, "in ten fresh installs, every node knows the others once Helm reports ready", str(results))
+
+
+def scale(cluster, namespace, count):
+    """Waits until that many pods are ready, and no other is left."""
+    def is_done():
+        pods = cluster.get(namespace, "pods")["items"]
+        ready = [pod for pod in pods if any(one["ready"] for one in pod["status"].get("containerStatuses", []))]
+        return len(pods) == len(ready) == count
+    run(f"kubectl -n {namespace} scale statefulset/piko --replicas {count}")
+    return wait_until(is_done, 240, f"{count} pods are ready", 1)
+
+
+def private_answers(cluster, namespace):
+    """Each pod's answer for an endpoint without an agent: 403 with the rule, and 502 without."""
+    return [Client(pod["status"]["podIP"]).get(f"private.{DOMAIN}")[0] for pod in cluster.pods(namespace, "piko")]
+
+
+def zero(cluster):
+    """Installs the chart, and scales it to zero and back, without and with volumes."""
+    add_disks(cluster, 4)
+    for kind, has_volumes in ("without", False), ("with", True):
+        cluster.namespace(namespace := f"{kind}-volumes")
+        values = {"replicaCount": 3, "server": SERVER | {"shutdownDelay": 1}, "state": {"persistent": has_volumes}}
+        helm("install", "piko", "piko", namespace, values)
+        wait_until(lambda: known_nodes(cluster, namespace) == [3, 3, 3], 90, "the nodes know each other", 1)
+        command = cluster.get(namespace, "statefulsets/piko")["spec"]["template"]["spec"]["containers"][0]["command"]
+        expect(("--cluster.ready-timeout" in command) != has_volumes, f"{kind} volumes, the chart installs", str(command))
+        if has_volumes:
+            run(f"kubectl -n {namespace} exec piko-0 -- piko rules add private --allow-ip 192.0.2.1")
+        wanted = 403 if has_volumes else 502
+        # With volumes, one pod is the only survivor of three members.
+        for count in 3, 1:
+            scale(cluster, namespace, 0)
+            seconds = scale(cluster, namespace, count)
+            answers = private_answers(cluster, namespace)
+            expect(answers == [wanted] * count, f"{kind} volumes, it scales from 0 to {count} in {seconds:.0f} s", str(answers))
+            wait_until(lambda: known_nodes(cluster, namespace) == [count] * count, 90, "the nodes know each other", 1)
+        if has_volumes:
+            run(f"kubectl -n {namespace} delete persistentvolumeclaim state-piko-1")
+            scale(cluster, namespace, 2)
+            answers = private_answers(cluster, namespace)
+            expect(answers == [403, 403], "a pod with a new volume has the rule when it is ready", str(answers))
+        cluster.remove(namespace)
 
 
 def start_agents(namespace, server):
