@@ -10,8 +10,8 @@ import Testing
     private typealias Verdict = ServingRule.Verdict
     private typealias Flag = WritableKeyPath<Facts, Bool>
 
-    private let closingFlags: [Flag] = [\.hasTwoMembers, \.hasPulled, \.isStarting, \.hasLastingFolder, \.hasOwners]
-    private let waitingFlags: [Flag] = [\.awaitsPromisedCopy, \.awaitsJoin, \.isEarly, \.isEmpty]
+    private let closingFlags: [Flag] = [\.hasTwoMembers, \.hasPulled, \.isStarting, \.hasLastingFolder]
+    private let otherFlags: [Flag] = [\.hasOwners, \.awaitsPromisedCopy, \.awaitsJoin, \.isEarly, \.isEmpty]
     private let silent = "10.0.0.2:8003"
 
     private func closed(_ level: RecordLevel, by peer: String = "a", _ obstacle: ServingRule.Obstacle = .otherKeys) -> Verdict {
@@ -79,7 +79,7 @@ import Testing
 
     @Test func everyCombinationWithUpToOnePeer() {
         for peers in [[]] + allPeers(named: "a").map({ [$0] }) {
-            for address in [nil, silent] { check(allFacts(varying: closingFlags + waitingFlags, peers: peers, silentAddress: address)) }
+            for address in [nil, silent] { check(allFacts(varying: closingFlags + otherFlags, peers: peers, silentAddress: address)) }
         }
     }
 

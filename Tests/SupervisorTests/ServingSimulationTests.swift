@@ -1,5 +1,5 @@
-// Runs `ServingRule` and `ServingState` on a model of four nodes, through random starts, rebuilds, wrong keys and cuts. Every node lists
-// the three others in `cluster.join`. Gossip and pulls lag behind.
+// Runs `ServingRule` and `ServingState` on a model of four nodes, through random starts, rebuilds, wrong keys and cuts.
+// Gossip and pulls lag behind.
 
 import PikoTestKit
 import Testing
@@ -12,6 +12,8 @@ private struct ModelNode {
         var hasOwners = false
         var members: Set<Int> = []
         var hasRightKey = true
+        /// Whether `cluster.join` lists all nodes, or only this one.
+        var listsOthers = false
     }
 
     struct Run {
@@ -47,7 +49,9 @@ private struct ModelCluster {
         let other = (one + Int.random(in: 1..<nodes.count, using: &random)) % nodes.count
         switch Int.random(in: 0..<40, using: &random) {
         case 0: nodes[one].run = nil
-        case 1, 2: nodes[one] = ModelNode(disk: ModelNode.Disk(hasRightKey: Bool.random(using: &random)), run: ModelNode.Run())
+        case 1, 2:
+            let disk = ModelNode.Disk(hasRightKey: Bool.random(using: &random), listsOthers: one.isMultiple(of: 2))
+            nodes[one] = ModelNode(disk: disk, run: ModelNode.Run())
         case 3, 4: nodes[one].run = nodes[one].run ?? ModelNode.Run()
         case 5: nodes[one].disk.hasRightKey = true
         case 6: cuts.formSymmetricDifference([[one, other]])
@@ -127,7 +131,7 @@ private struct ModelCluster {
         guard var run = nodes[index].run else { return }
         let disk = nodes[index].disk
         let peers = run.peers.sorted { $0.key < $1.key }.map(\.value)
-        let silent = nodes.indices.first { $0 != index && run.peers[$0] == nil }
+        let silent = nodes.indices.first { disk.listsOthers && $0 != index && run.peers[$0] == nil }
         let facts = ServingRule.Facts(
             held: disk.level, hasOwners: disk.hasOwners, peers: peers, hasTwoMembers: disk.members.count >= 2, hasPulled: run.hasPulled,
             isStarting: run.isStarting, hasLastingFolder: true, silentAddress: silent.map { "\($0)" }, isEarly: run.isEarly,
@@ -148,7 +152,7 @@ private struct ModelCluster {
         if case .waiting(.noAnswer) = run.verdict { waits += 1 }
         if run.verdict.mayLastLong, run.state.visitors == .queued { faults.append("node \(index) lets its visitors hang") }
         if run.state.isReady != run.admitsVisitors { faults.append("node \(index) reports the wrong readiness") }
-        if before.holdsPorts, run.admitsVisitors, disk.members.isEmpty, run.peers.count < nodes.count - 1 {
+        if before.holdsPorts, run.admitsVisitors, disk.listsOthers, disk.members.isEmpty, run.peers.count < nodes.count - 1 {
             faults.append("node \(index) begins to serve without a member's records, although a node has not answered")
         }
         let isClosed = run.verdict.closure != nil

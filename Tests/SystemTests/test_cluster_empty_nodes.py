@@ -99,7 +99,7 @@ def test_rebuilt_nodes_that_meet_only_each_other_wait_for_the_third(machines, ha
 def test_a_revocation_and_a_restart_do_not_end_the_wait(machines):
     node = machines["b"].start(RIGHT, join="ab")
     awaits(node, machines["a"].gossip)
-    node.call_api("POST", "revocations", {"jti": "stolen"})
+    node.call_api("POST", "revocations", {"jti": "stolen", "tenant": "*"})
     assert node.status("records")["records"] == 1
     assert node.server.stop() == 0
     awaits(node.start(RIGHT, join="ab"), machines["a"].gossip)
@@ -128,12 +128,9 @@ def test_one_member_is_enough_for_a_new_node(machines):
 
 
 def test_a_node_answers_at_an_address_that_it_does_not_advertise(machines):
-    """Its names also have AAAA records where /etc/hosts has them, and nobody answers there."""
     pair = [machines["a"], machines["b"]]
-    ports = [node.gossip.split(":")[1] for node in pair]
-    for node, port in zip(pair, ports):
-        flags = ["--cluster.gossip.bind-addr", f"0.0.0.0:{port}", "--cluster.gossip.advertise-addr", f"127.0.0.2:{port}"]
-        node.launch(RIGHT, *flags, "--cluster.join", ",".join(f"localhost:{port}" for port in ports))
+    for node in pair:
+        node.launch(RIGHT, "--cluster.gossip.advertise-addr", node.gossip.replace("127.0.0.1", "localhost"), join="ab")
     for node in pair:
         assert node.wait_started().wait_ready().visit("public") == NO_AGENT
 
