@@ -1,6 +1,7 @@
 // Which of several agents a client belongs to (`affinity`): by its address, or by a cookie that names the agent of its first request.
 
 import PikoMemory
+import PikoTransport
 
 /// What a request says about that.
 enum Affinity: Equatable, Sendable {
@@ -18,11 +19,7 @@ enum Affinity: Equatable, Sendable {
             if UInt32(agent >> 32) == session { return 2 }
             return listener != 0 && AgentTraits.isSameListener(listener, named) ? 1 : 0
         case .client(let client):
-            // Highest-random-weight hashing: when an agent goes, only its own clients find another one.
-            var hash = client ^ (listener == 0 ? agent : UInt64(listener))
-            hash = (hash ^ hash >> 33) &* 0xff51_afd7_ed55_8ccd
-            hash = (hash ^ hash >> 33) &* 0xc4ce_b9fe_1a85_ec53
-            return hash ^ hash >> 33
+            return RendezvousHash.weight(client: client, candidate: listener == 0 ? agent : UInt64(listener))
         }
     }
 }

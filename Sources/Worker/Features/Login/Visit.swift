@@ -35,7 +35,7 @@ final class Visit {
 
     /// Prepares the request for an agent. Only this last step names the visitor in headers.
     static func prepareForAgent(_ client: ProxyConnection) {
-        let statement = statement(client) + hidingField(forAgentOf: client)
+        let statement = statement(client) + BalancingField.line(forAgentOf: client) + hidingField(forAgentOf: client)
         guard let visit = client.request.visit else {
             var edits = FieldEdits()
             edits.identity = statement
