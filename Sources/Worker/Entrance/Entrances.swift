@@ -124,6 +124,8 @@ final class Entrances {
 
     // MARK: What requests say
 
+    var trustsProxies: Bool { !trusted.isEmpty }
+
     /// Whether the address is a proxy's whose word about its clients counts.
     func isTrusted(_ address: @autoclosure () -> IPAddress?) -> Bool { !trusted.isEmpty && address().map(trusted.contains) == true }
 
