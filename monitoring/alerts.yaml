@@ -259,7 +259,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "p99 of the requests of {{ $labels.job }} is {{ $value | humanizeDuration }}"
-          description: "Latency is counted to the end of the answer: where long downloads or event streams are served, raise the threshold."
+          description: "Latency is counted to the end of the answer: where long downloads or event streams are served, raise the threshold.\
+            {{ $time := printf `sum by (tenant, endpoint) (rate(piko_endpoint_request_seconds_total{job=%q}[5m]))` $labels.job }}\
+            {{ $count := printf `sum by (tenant, endpoint) (rate(piko_endpoint_requests_total{job=%q}[5m]))` $labels.job }}\
+            {{ range printf `topk(1, %s / (%s > 0))` $time $count | query }} The slowest endpoint is
+            {{ with .Labels.tenant }}{{ . }}/{{ end }}{{ .Labels.endpoint }}, with a mean of {{ .Value | humanizeDuration }}.{{ end }}"
           action: "Compare it with the time to first byte and with the endpoints' mean times (dashboard of the proxy), then with the loops' turns."
           document: "docs/tuning.md#profiling"
       - alert: PikoConnectionsRefused

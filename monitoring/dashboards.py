@@ -14,6 +14,8 @@ from pathlib import Path
 FOLDER = Path(__file__).resolve().parent / "dashboards"
 DATASOURCE = {"type": "prometheus", "uid": "${datasource}"}
 HERE = 'instance=~"$instance"'
+ENDPOINT, TENANT = 'endpoint=~"$endpoint"', 'tenant=~"$tenant"'
+WHOLE_NAME = "tenant, endpoint"
 
 
 # ---- PromQL ----
@@ -46,6 +48,29 @@ def mean(metric, *matchers):
 def per_instance(*metrics):
     """Counters side by side, with what each is called."""
     return [(rate(metric), "{{instance}} " + name) for metric, name in metrics]
+
+
+def of_piko(expression):
+    """Leaves out the other programs that have the standard process_… metrics."""
+    return f"{expression} and on (job, instance) piko_build_info"
+
+
+def per_node(expression):
+    return f"max by (instance) ({of_piko(expression)})"
+
+
+def per_endpoint(metric, *matchers, by=WHOLE_NAME):
+    """A counter of the chosen endpoints. Tenants may have endpoints of the same name."""
+    return rate(metric, TENANT, ENDPOINT, *matchers, by=by)
+
+
+def top(expression):
+    return f"topk(15, {expression})"
+
+
+def named(expression, more=""):
+    """A query whose legend is TENANT/ENDPOINT, or ENDPOINT without a tenant."""
+    return [(f'label_replace({expression}, "slash", "/", "tenant", ".+")', "{{tenant}}{{slash}}{{endpoint}}" + more)]
 
 
 # ---- Panels ----
@@ -93,7 +118,7 @@ def variable(name, label, query, more):
             "skipUrlSync": False, "regex": "", "options": [], "current": {"selected": True, "text": ["All"], "value": ["$__all"]}, **more}
 
 
-def dashboard(name, title, description, source, rows, endpoints=None):
+def dashboard(name, title, description, source, rows, endpoints=None, has_tenants=False):
     """`source`: a metric of the programs that are shown; `endpoints`: one that has the endpoints to choose from."""
     panels, y = [], 0
 
@@ -111,8 +136,11 @@ def dashboard(name, title, description, source, rows, endpoints=None):
     variables = [{"name": "datasource", "label": "Prometheus", "type": "datasource", "query": "prometheus", "refresh": 1, "hide": 0, "includeAll": False,
                   "multi": False, "regex": "", "options": [], "skipUrlSync": False, "current": {}},
                  variable("instance", "Instance", f"label_values({source}, instance)", {})]
+    if has_tenants:
+        variables.append(variable("tenant", "Tenant", f"label_values({select(endpoints)}, tenant)", {}))
     if endpoints:
-        variables.append(variable("endpoint", "Endpoint", f'label_values({endpoints}{{instance=~"$instance"}}, endpoint)', {}))
+        chosen = select(endpoints, TENANT) if has_tenants else select(endpoints)
+        variables.append(variable("endpoint", "Endpoint", f"label_values({chosen}, endpoint)", {}))
     return {"uid": f"piko-{name}", "title": title, "description": description, "tags": ["piko"], "schemaVersion": 39, "version": 1, "id": None,
             "editable": True, "graphTooltip": 1, "fiscalYearStartMonth": 0, "weekStart": "", "timezone": "browser", "refresh": "30s", "liveNow": False,
             "time": {"from": "now-1h", "to": "now"}, "timepicker": {}, "annotations": {"list": []}, "templating": {"list": variables},
@@ -125,10 +153,10 @@ def dashboard(name, title, description, source, rows, endpoints=None):
 
 LATENCY = ((1, "yellow"), (5, "red"))
 ANY = ((0.001, "red"),)
-ENDPOINT = 'endpoint=~"$endpoint"'
 ACTIVE, UNREACHABLE, DRAINING = 'status="active"', 'status="unreachable"', 'status="draining"'
 FAILED, FAILED_CLASS = 'status=~"5.."', 'class="5xx"'
 OF_CLIENTS = 'port="proxy"'
+PROCESSOR_TIME = per_node(f"rate({select('process_cpu_seconds_total')}[$__rate_interval])")
 
 CLUSTER = dashboard("cluster", "Piko: cluster", "The nodes together: who is there, what they serve, and how requests go between them.", "piko_build_info", [
     ("Nodes", [
@@ -154,7 +182,7 @@ CLUSTER = dashboard("cluster", "Piko: cluster", "The nodes together: who is ther
               [(of("piko_upstreams_connected_upstreams"), "{{instance}}")]),
         Panel("Endpoints by node", "Endpoints with an agent at the node.", [(of("piko_upstreams_registered_endpoints"), "{{instance}}")]),
         Panel("Agents asked to connect elsewhere", "By nodes that have more than their share.", [(rate("piko_upstreams_rebalanced_total"), "{{instance}}")], "ops"),
-        Panel("Processor time by node", "Of all processes of the node; 1 is one processor.", [(rate("process_cpu_seconds_total"), "{{instance}}")]),
+        Panel("Processor time by node", "Of all processes of the node; 1 is one processor.", [(PROCESSOR_TIME, "{{instance}}")]),
     ]),
     ("Between nodes", [
         Panel("Requests sent to other nodes", "Requests whose agent is at another node.", [(rate("piko_upstreams_remote_requests_total"), "{{instance}}")], "reqps"),
@@ -214,21 +242,19 @@ PROXY = dashboard("proxy", "Piko: proxy", "Requests, endpoints, tunnels and byte
                (rate("piko_tls_handshakes_failed_total"), "{{instance}} failed")], "ops"),
     ]),
     ("Endpoints", [
-        Panel("Busiest endpoints", "By requests per second. The servers count only so many endpoints apart; the rest is `other`.",
-              [(f"topk(15, {rate('piko_endpoint_requests_total', ENDPOINT, by='endpoint')})", "{{endpoint}}")], "reqps", "bargauge"),
+        Panel("Busiest endpoints", "By requests per second, among all tenants. The servers count only so many endpoints apart; the rest is `other`.",
+              named(top(rate("piko_endpoint_requests_total", ENDPOINT, by=WHOLE_NAME))), "reqps", "bargauge"),
         Panel("Endpoints that fail most", "By answers with a status of 500 or more, per second.",
-              [(f"topk(15, {rate('piko_endpoint_requests_total', ENDPOINT, FAILED_CLASS, by='endpoint')})", "{{endpoint}}")], "reqps", "bargauge"),
+              named(top(per_endpoint("piko_endpoint_requests_total", FAILED_CLASS))), "reqps", "bargauge"),
         Panel("Requests of the chosen endpoints", "By the class of the status.",
-              [(rate("piko_endpoint_requests_total", ENDPOINT, by="endpoint, class"), "{{endpoint}} {{class}}")], "reqps"),
+              named(per_endpoint("piko_endpoint_requests_total", by=f"{WHOLE_NAME}, class"), " {{class}}"), "reqps"),
         Panel("Mean time of a request", "Of the chosen endpoints.",
-              [(f"{rate('piko_endpoint_request_seconds_total', ENDPOINT, by='endpoint')} / {rate('piko_endpoint_requests_total', ENDPOINT, by='endpoint')}",
-                "{{endpoint}}")], "s"),
+              named(f"{per_endpoint('piko_endpoint_request_seconds_total')} / {per_endpoint('piko_endpoint_requests_total')}"), "s"),
         Panel("Bytes from clients", "Bodies of requests, and all of TCP and upgraded connections.",
-              [(f"topk(15, {rate('piko_endpoint_received_bytes_total', ENDPOINT, by='endpoint')})", "{{endpoint}}")], "Bps"),
+              named(top(per_endpoint("piko_endpoint_received_bytes_total"))), "Bps"),
         Panel("Bytes to clients", "Bodies of responses, and all of TCP and upgraded connections.",
-              [(f"topk(15, {rate('piko_endpoint_sent_bytes_total', ENDPOINT, by='endpoint')})", "{{endpoint}}")], "Bps"),
-        Panel("TCP and upgraded connections", "New ones, by endpoint.",
-              [(rate("piko_endpoint_connections_total", ENDPOINT, by="endpoint"), "{{endpoint}}")], "ops"),
+              named(top(per_endpoint("piko_endpoint_sent_bytes_total"))), "Bps"),
+        Panel("TCP and upgraded connections", "New ones, by endpoint.", named(per_endpoint("piko_endpoint_connections_total")), "ops"),
         Panel("Connections upgraded", "To WebSocket, or another protocol.", [(rate("piko_proxy_upgrades_total"), "{{instance}}")], "ops"),
     ]),
     ("Tunnels and the way of the bytes", [
@@ -258,7 +284,7 @@ PROXY = dashboard("proxy", "Piko: proxy", "Requests, endpoints, tunnels and byte
         Panel("New and evicted flows", "A full table evicts idle flows to make room for new ones.",
               per_instance(("piko_udp_flows_opened_total", "new"), ("piko_udp_flows_evicted_total", "evicted")), "ops"),
     ]),
-], endpoints="piko_endpoint_requests_total")
+], endpoints="piko_endpoint_requests_total", has_tenants=True)
 
 GOSSIP = dashboard("gossip", "Piko: gossip", "How nodes know of each other.", "piko_cluster_nodes", [
     ("Knowledge", [
@@ -306,11 +332,11 @@ NODE = dashboard("node", "Piko: node", "The processes of a node: workers, event 
         stat("Workers restarted", "In the last hour, after they ended by themselves.", f"sum(increase({select('piko_worker_restarts_total')}[1h]))",
              limits=((1, "red"),)),
         stat("Longest turns", "p99 of the event loops' turns.", quantiles("piko_loop_turn_seconds")[2][0], "s", ((0.01, "yellow"), (0.05, "red"))),
-        stat("Descriptors", "The supervisor's, of those that it may have.", f"max({select('process_open_fds')} / {select('process_max_fds')})", "percentunit",
-             ((0.6, "yellow"), (0.8, "red"))),
+        stat("Descriptors", "The supervisor's, of those that it may have.",
+             f"max({of_piko(select('process_open_fds') + ' / ' + select('process_max_fds'))})", "percentunit", ((0.6, "yellow"), (0.8, "red"))),
     ]),
     ("Processes", [
-        Panel("Processor time", "Of all processes of the node; 1 is one processor.", [(rate("process_cpu_seconds_total"), "{{instance}}")]),
+        Panel("Processor time", "Of all processes of the node; 1 is one processor.", [(PROCESSOR_TIME, "{{instance}}")]),
         Panel("Memory", "Of the supervisor and the workers; what workers share counts once.",
               [(of("piko_memory_bytes"), "{{instance}}")], "bytes"),
         Panel("Processor time by worker", "A worker is one thread: 1 is all that it can have.",
@@ -334,7 +360,7 @@ NODE = dashboard("node", "Piko: node", "The processes of a node: workers, event 
         Panel("Accepting paused", "For lack of descriptors or memory: connections wait in the kernel.", [(rate("piko_accept_pauses_total"), "{{instance}}")],
               "ops", limits=ANY),
         Panel("Descriptors", "The supervisor's, and how many any of the processes may have.",
-              [(of("process_open_fds", function="max"), "{{instance}} open"), (of("process_max_fds", function="max"), "{{instance}} limit")]),
+              [(per_node(select("process_open_fds")), "{{instance}} open"), (per_node(select("process_max_fds")), "{{instance}} limit")]),
         Panel("Messages refused, log lines dropped", "Between the node's processes; and when whoever reads the log is too slow.",
               per_instance(("piko_control_errors_total", "messages refused"), ("piko_log_lines_dropped_total", "log lines dropped")), "ops", limits=ANY),
     ]),
@@ -366,7 +392,8 @@ AGENT = dashboard("agent", "Piko: agent", "What agents serve, as they see it (do
              f"({rate('piko_agent_requests_total', ENDPOINT, FAILED, by='')} or vector(0))"
              f" / {rate('piko_agent_requests_total', ENDPOINT, by='')}", "percentunit", ((0.01, "yellow"), (0.05, "red")), 6),
         stat("p99", "Latency.", quantiles("piko_agent_request_latency_seconds", ENDPOINT)[2][0], "s", LATENCY, 6),
-        Panel("Requests by endpoint", "All statuses.", [(rate("piko_agent_requests_total", ENDPOINT, by="endpoint"), "{{endpoint}}")], "reqps"),
+        Panel("Requests by endpoint", "For each agent, because agents of different tenants may use one name.",
+              [(rate("piko_agent_requests_total", ENDPOINT, by="instance, endpoint"), "{{instance}} {{endpoint}}")], "reqps"),
         Panel("Requests by status", "All endpoints that are chosen.", [(rate("piko_agent_requests_total", ENDPOINT, by="status"), "{{status}}")], "reqps", stack=True),
         Panel("Requests by method", "Methods that are not standard count as `other`.", [(rate("piko_agent_requests_total", ENDPOINT, by="method"), "{{method}}")],
               "reqps"),
@@ -375,7 +402,8 @@ AGENT = dashboard("agent", "Piko: agent", "What agents serve, as they see it (do
               "reqps", limits=ANY),
         Panel("Latency", "To the end of the answer.", quantiles("piko_agent_request_latency_seconds", ENDPOINT), "s", limits=LATENCY),
         Panel("p99 by endpoint", "To the end of the answer.",
-              [(f"histogram_quantile(0.99, {rate('piko_agent_request_latency_seconds_bucket', ENDPOINT, by='endpoint, le')})", "{{endpoint}}")], "s", limits=LATENCY),
+              [(f"histogram_quantile(0.99, {rate('piko_agent_request_latency_seconds_bucket', ENDPOINT, by='instance, endpoint, le')})",
+                "{{instance}} {{endpoint}}")], "s", limits=LATENCY),
         Panel("Requests in flight", "By agent and endpoint.",
               [(of("piko_agent_requests_in_flight", ENDPOINT, by="instance, endpoint"), "{{instance}} {{endpoint}}")], width=24),
     ]),

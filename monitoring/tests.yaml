@@ -57,6 +57,27 @@ tests:
               action: "Run `piko server status failures --output table` to see the endpoints and causes."
               document: "docs/troubleshooting.md#symptoms"
 
+  - name: one of two tenants' web is slow
+    interval: 1m
+    input_series:
+      - {series: 'piko_proxy_request_latency_seconds_bucket{job="piko", instance="a:8002", status="200", le="4"}', values: "0+90x30"}
+      - {series: 'piko_proxy_request_latency_seconds_bucket{job="piko", instance="a:8002", status="200", le="+Inf"}', values: "0+100x30"}
+      - {series: 'piko_endpoint_requests_total{job="piko", tenant="acme", endpoint="web"}', values: "0+90x30"}
+      - {series: 'piko_endpoint_request_seconds_total{job="piko", tenant="acme", endpoint="web"}', values: "0+9x30"}
+      - {series: 'piko_endpoint_requests_total{job="piko", tenant="beta", endpoint="web"}', values: "0+10x30"}
+      - {series: 'piko_endpoint_request_seconds_total{job="piko", tenant="beta", endpoint="web"}', values: "0+80x30"}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: PikoLatency
+        exp_alerts:
+          - exp_labels: {severity: warning, job: piko}
+            exp_annotations:
+              summary: "p99 of the requests of piko is 4s"
+              description: "Latency is counted to the end of the answer: where long downloads or event streams are served, raise the threshold.
+                The slowest endpoint is beta/web, with a mean of 8s."
+              action: "Compare it with the time to first byte and with the endpoints' mean times (dashboard of the proxy), then with the loops' turns."
+              document: "docs/tuning.md#profiling"
+
   - name: turns of 100 ms, and of 1 ms
     interval: 1m
     input_series:

@@ -21,6 +21,7 @@ import dashboards  # noqa: E402
 import live  # noqa: E402
 import metrics_page  # noqa: E402
 import promql  # noqa: E402
+import tenants  # noqa: E402
 from rig import Rig  # noqa: E402
 
 # What Prometheus adds to every series, and what it makes itself.
@@ -70,6 +71,7 @@ def check_names(text, series):
             yield f"no metric {use.metric} on a live server"
             continue
         labels = set().union(*lines) | TARGET_LABELS
+        labels.update(label for start, more in metrics_page.SOMETIMES.items() if use.metric.startswith(start) for label in more)
         known |= labels
         for label, operator, value in use.matchers:
             if label not in labels:
@@ -146,7 +148,8 @@ def check_dashboard(one, series):
                 _, grouped = promql.names(expression)
             except promql.Unreadable:
                 continue
-            for label in set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"])) - grouped - TARGET_LABELS:
+            made = set(re.findall(r'label_replace\(.*, "(\w+)", "[^"]*", "\w+", "[^"]*"\)', expression))
+            for label in set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"])) - grouped - made - TARGET_LABELS:
                 yield where, f"the legend has the label {label}, by which nothing is grouped"
 
 
@@ -220,6 +223,7 @@ def findings(folder, write_docs, with_prometheus):
     with Rig(folder) as rig:
         if with_prometheus:
             yield from live.check(rig, folder, queries(read))
+            yield from tenants.check(folder / "tenants", read.values())
         scrapes = rig.scrapes()
     series = promql.scrape("\n".join(scrapes.values()))
     for what, text in scrapes.items():
@@ -251,7 +255,7 @@ def findings(folder, write_docs, with_prometheus):
 def main():
     parser = argparse.ArgumentParser(prog="script/check-monitoring", description="Checks monitoring/ and docs/metrics.md against a live server.")
     parser.add_argument("--write-docs", action="store_true", help="write the tables of docs/metrics.md")
-    parser.add_argument("--prometheus", action="store_true", help="let a real Prometheus answer every query and judge every alert, which takes half a minute")
+    parser.add_argument("--prometheus", action="store_true", help="let a real Prometheus answer every query and judge every alert, which takes a minute")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="piko-monitoring-") as folder:
         found = list(findings(Path(folder), options.write_docs, options.prometheus))

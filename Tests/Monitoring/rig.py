@@ -97,6 +97,8 @@ class Rig:
                     ("/", {"x-piko-endpoint": "gone"}, None, 502), ("/", {}, None, 400)]:
                 status, body = get(url(node.proxy) + target, headers, data)
                 assert status == expected, f"{target} with {headers}: {status}, not {expected}: {body[:300]}"
+        # This agent is rejected, because it asks for no WebSocket.
+        get(f"{url(self.nodes[0].upstream)}/piko/v1/upstream/web")
         host, port = re.findall(r"(127\.0\.0\.1):(\d+)", self.forward.wait_log("listening")["addr"])[0]
         connection = http.client.HTTPConnection(host, int(port), timeout=10)
         connection.request("GET", "/bytes/300000")

@@ -202,6 +202,9 @@ spec:
       path: /metrics
       interval: 15s
       scrapeTimeout: 10s
+      # The Operator's label "endpoint" names the port, and would displace Piko's.
+      relabelings:
+        - {action: labeldrop, regex: endpoint}
       authorization:
         type: Bearer
         credentials:

@@ -22,6 +22,9 @@ spec:
       path: /metrics
       interval: {{ $monitor.interval }}
       scrapeTimeout: {{ $monitor.scrapeTimeout }}
+      # The Operator's label "endpoint" names the port, and would displace Piko's.
+      relabelings:
+        - {action: labeldrop, regex: endpoint}
       {{- if .Values.tls.admin.secretName }}
       scheme: https
       {{- with $monitor.tlsConfig }}
