@@ -102,8 +102,8 @@ final class Controller {
         }
         var ingresses = ingresses.flatMap(\.objects)
         for index in ingresses.indices {
-            guard case .address(let address, let held) = ingresses[index].status else { continue }
-            ingresses[index].isServedElsewhere = address != reporter.ingressAddress && held.isEmpty
+            guard case .address(let address, _, _) = ingresses[index].status else { continue }
+            ingresses[index].isServedElsewhere = address != reporter.ingressAddress && !ingresses[index].status.hasRecords
         }
         let classes = classes.flatMap(\.objects)
         cluster = Cluster(services: services.flatMap(\.objects), ingresses: ingresses, slices: known, classes: classes)

@@ -40,8 +40,7 @@ import Testing
             (web(annotations: ["balance": "random"]), [slice()], [], "InvalidAnnotation"),
             (web(annotations: ["prot": "81"]), [slice()], Self.pods, "AnnotationIgnored"),
             (web(#", "internalTrafficPolicy": "Local""#), [slice()], Self.clusterIP, nil),
-            (web(#", "sessionAffinity": "ClientIP""#), [slice()], Self.clusterIP, "AffinityIgnored"),
-            (web(#", "loadBalancerSourceRanges": ["10.0.0.0/8"]"#), [slice()], Self.pods, "SourceRangesIgnored"),
+            (web(#", "sessionAffinity": "ClientIP""#), [slice()], Self.pods, nil),
             (service("shop/web", ports: #"{"name": "web", "port": 80, "appProtocol": "https"}"#), [slice()], Self.pods, "ProtocolIgnored"),
         ]
         for (number, (service, slices, addresses, reason)) in rows.enumerated() {
@@ -51,6 +50,12 @@ import Testing
             }
             for outcome in result.outcomes.values { #expect(outcome.complaints.first?.reason == reason, "row \(number)") }
         }
+    }
+
+    @Test(arguments: [("", "ProtocolIgnored"), ("http", String?.none)])
+    func aPortNamedHTTPSExpectsTLS(appProtocol: String, reason: String?) {
+        let one = service("shop/web", ports: #"{"name": "https", "port": 443, "appProtocol": "\#(appProtocol)"}"#)
+        #expect(plan([one]).outcomes[one.metadata.key]?.complaints.first?.reason == reason)
     }
 
     @Test func tcpUsesTheClusterIP() {

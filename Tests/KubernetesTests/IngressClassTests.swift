@@ -26,19 +26,9 @@ import Testing
         #expect(Planner.plan(cluster.planned, KubernetesConfig()).summary == expected)
     }
 
-    @Test(arguments: [
-        ("nginx.ingress.kubernetes.io/auth-url", true), ("traefik.ingress.kubernetes.io/router.middlewares", true),
-        ("konghq.com/plugins", true), ("piko/protocol", true), ("piko/endpoint", false), ("kubernetes.io/ingress.class", false),
-        ("meta.helm.sh/release-name", false), ("external-dns.alpha.kubernetes.io/ttl", false), ("mynginx.org/x", false),
-    ])
-    func anIgnoredAnnotationIsNamed(name: String, isIgnored: Bool) {
-        let one: IngressObject = object("shop/i", age: 0, marks: #""annotations": {"\#(name)": "secret"}"#, #""spec": {}"#)
-        #expect(one.ignored.map(\.reason) == (isIgnored ? ["AnnotationIgnored"] : []))
-        #expect(one.ignored.allSatisfy { $0.isWarning && $0.message.contains(name) && !$0.message.contains("secret") })
-    }
-
-    @Test(arguments: [("ImplementationSpecific /v[0-9]", true), ("ImplementationSpecific /v1.0", false), ("Prefix /a(b)", false)])
-    func aPatternIsReported(path: String, isPattern: Bool) {
-        #expect(ingress("shop/i", ["a.test \(path) a"]).ignored.map(\.reason) == (isPattern ? ["PatternIgnored"] : []))
+    @Test func anUnknownAnnotationOfOursIsNamed() {
+        let found = ingress("shop/i", [], annotations: ["piko/protocol": "secret", "piko/endpoint": "x"]).ignored
+        #expect(found.map(\.reason) == ["AnnotationIgnored"])
+        #expect(found.allSatisfy { $0.isWarning && $0.message.contains("(piko/protocol)") && !$0.message.contains("secret") })
     }
 }

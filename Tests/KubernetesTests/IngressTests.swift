@@ -10,16 +10,6 @@ import Testing
 @Suite struct IngressTests {
     private static let backends = ["a", "b", "c", "fallback"].map { backend($0) }
 
-    /// The backend's name, or the status of the error.
-    private func ask(_ routes: IngressRoutes?, _ target: String, host: String = "a.test") -> String {
-        guard let routes else { return "no endpoint" }
-        let (host, target) = (Array(host.utf8), Array(target.utf8))
-        switch routes.route(host: host.span, target: target.span) {
-        case .success(let index): return routes.backends[index].first?.host ?? "503"
-        case .failure(let error): return String(error.status)
-        }
-    }
-
     private func routes(_ paths: [String], fallback: String? = nil) -> IngressRoutes? {
         plan(Self.backends, [ingress("shop/i", paths.map { "a.test \($0)" }, fallback: fallback)]).routes["ingress.a.test"]
     }
@@ -57,15 +47,21 @@ import Testing
     }
 
     @Test func rulesWithoutAHostAndTheDefaultBackendTakeTheRest() {
-        let result = plan(
-            Self.backends, [ingress("shop/i", ["a.test Prefix /a a", "- Prefix /a/b b", "- Prefix /c c"], fallback: "fallback")])
+        var one = ingress("shop/i", ["a.test Prefix /a a", "- Prefix /a/b b", "- Prefix /c c"], fallback: "fallback")
+        #expect(plan(Self.backends, [one]).summary == ["ingress.a.test a.test"])
+        one.endpointAnnotation = "other--shop"
+        #expect(plan(Self.backends, [one]).summary == ["ingress.a.test a.test", "shop/i InvalidAnnotation"])
+        one.endpointAnnotation = "i--shop"
+        let result = plan(Self.backends, [one])
         #expect(result.summary == ["ingress.a.test a.test", "i--shop no claim"])
         #expect(["/a/b", "/c", "/d"].map { ask(result.routes["ingress.a.test"], $0) } == ["a", "c", "fallback"])
         #expect(["/a/b", "/a"].map { ask(result.routes["i--shop"], $0, host: "other.test") } == ["b", "fallback"])
     }
 
     @Test func theEndpointWithoutAHostDoesNotAnswerForTheHosts() {
-        let result = plan(Self.backends, [ingress("shop/i", ["a.test Prefix /a a", "*.b.test Prefix /b b"], fallback: "fallback")])
+        var one = ingress("shop/i", ["a.test Prefix /a a", "*.b.test Prefix /b b"], fallback: "fallback")
+        one.endpointAnnotation = "i--shop"
+        let result = plan(Self.backends, [one])
         let hosts = ["a.test", "A.test.:80", "x.b.test", "b.test"]
         #expect(hosts.map { ask(result.routes["i--shop"], "/", host: $0) } == ["404", "404", "404", "fallback"])
     }

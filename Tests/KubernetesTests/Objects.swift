@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoTelemetry
+import PikoWire
 
 @testable import PikoKubernetes
 
@@ -35,7 +36,11 @@ func backend(_ name: String, in namespace: String = "shop") -> ServiceObject {
 }
 
 /// Each rule is "HOST TYPE PATH SERVICE", where the host "-" stands for none.
-func ingress(_ path: String, age: Int = 0, className: String = "piko", _ rules: [String], fallback: String? = nil) -> IngressObject {
+func ingress(
+    _ path: String, age: Int = 0, className: String = "piko", _ rules: [String], fallback: String? = nil,
+    annotations: [String: String] = [:]
+) -> IngressObject {
+    let notes = annotations.map { #""\#($0.key)": "\#($0.value)""# }.joined(separator: ",")
     let backend: (Substring) -> String = { #"{"service": {"name": "\#($0)", "port": {"name": "web"}}}"# }
     let list = rules.map { $0.split(separator: " ") }.map { words in
         let path = #"{"pathType": "\#(words[1])", "path": "\#(words[2])", "backend": \#(backend(words[3]))}"#
@@ -43,7 +48,7 @@ func ingress(_ path: String, age: Int = 0, className: String = "piko", _ rules: 
     }
     let more = fallback.map { #", "defaultBackend": \#(backend($0[...]))"# } ?? ""
     return object(
-        path, age: age, marks: #""labels": {}"#,
+        path, age: age, marks: #""annotations": {\#(notes)}"#,
         #""spec": {"ingressClassName": "\#(className)", "rules": [\#(list.joined(separator: ","))]\#(more)}"#)
 }
 
@@ -54,6 +59,16 @@ func plan(
     var config = KubernetesConfig()
     change(&config)
     return Planner.plan(Cluster(services: services, ingresses: ingresses, slices: slices).planned, config, after: previous)
+}
+
+/// The backend's name, or the status of the error.
+func ask(_ routes: IngressRoutes?, _ target: String, host: String = "a.test") -> String {
+    guard let routes else { return "no endpoint" }
+    let (host, target) = (Array(host.utf8), Array(target.utf8))
+    switch routes.route(host: host.span, target: target.span) {
+    case .success(let index): return routes.backends[index].first?.host ?? "503"
+    case .failure(let error): return String(error.status)
+    }
 }
 
 extension Plan {

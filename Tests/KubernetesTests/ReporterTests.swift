@@ -25,7 +25,7 @@ import Testing
                 switch $0.content {
                 case .event(_, let complaint): "event \(complaint.reason)"
                 case .status(.condition(let reason, _)): reason
-                case .status(.address(let address, _)): address
+                case .status(.address(let address, _, _)): address
                 case .status(.empty): "clear"
                 }
             }

@@ -317,7 +317,7 @@ def test_a_hand_made_slice_needs_only_the_name_of_its_service(cluster):
 def test_ingress_classes_count_once_they_may_be_read(cluster):
     api, spec = cluster.api, ingress("", ("/", "web", cluster.put("web", labels={})))
     api.put("ingresses", "shop", "named", spec=spec)
-    api.put("ingresses", "shop", "public", annotations={"nginx.ingress.kubernetes.io/auth-url": "x"},
+    api.put("ingresses", "shop", "public", annotations={"nginx.ingress.kubernetes.io/proxy-body-size": "8m"},
             spec=spec | {"ingressClassName": "public", "tls": [{"secretName": "tls"}]})
     api.put("ingressclasses", None, "public", spec={"controller": "piko/kubernetes"})
     api.forbidden.add("ingressclasses")

@@ -3,13 +3,18 @@
 internal import PikoBase
 package import PikoConfig
 internal import PikoReactor
+internal import PikoText
+internal import PikoTransport
 internal import PikoTunnels
 package import PikoWire
 
 /// Chooses among a fixed list of backends. A request can never name an address of its own.
 package protocol RequestRouter {
-    /// The addresses of each backend. Requests take turns among them.
+    /// The addresses of each backend. Requests take turns among them, unless they are sticky.
     var backends: [[ServiceAddress]] { get }
+
+    /// Whether each visitor keeps one address of this backend, even without affinity at the server.
+    func isSticky(backend: Int) -> Bool
 
     /// Returns an index in `backends`. `host` is the Host header, and `target` is the path with its query.
     func route(host: Span<UInt8>, target: Span<UInt8>) -> Result<Int, HTTPError>
@@ -20,10 +25,15 @@ final class RoutedServices {
     /// One address. It gets its service with its first request, because many hosts may share many pods.
     private final class Target {
         let address: ServiceAddress
+        /// The same in every replica.
+        let number: UInt64
         var service: HTTPService?
         var restsUntil: Instant?
 
-        init(_ address: ServiceAddress) { self.address = address }
+        init(_ address: ServiceAddress) {
+            self.address = address
+            number = FNV.hash64(address.settingText.utf8)
+        }
     }
 
     /// How long an address is skipped after a failed connection. A pod can be gone before Kubernetes says so.
@@ -54,7 +64,7 @@ final class RoutedServices {
         backend(head, bytes).flatMap { index in
             if backends[index].isEmpty { return .failure(HTTPError(status: 503, reason: "no service is available for this path")) }
             if let preferred, backends[index].contains(where: { $0.service === preferred }) { return .success(preferred) }
-            return .success(service(of: nextAwake(in: index) ?? next(in: index)))
+            return .success(service(of: awakeTarget(in: index, head, bytes) ?? next(in: index)))
         }
     }
 
@@ -63,7 +73,7 @@ final class RoutedServices {
         // Later, the request could come back to an address that it has tried.
         guard loop.now - started < Self.restTime, case .success(let index) = backend(head, bytes) else { return nil }
         if let target = backends[index].first(where: { $0.service === failed }) { rest(target) }
-        return nextAwake(in: index).map(service)
+        return awakeTarget(in: index, head, bytes).map(service)
     }
 
     func close() {
@@ -75,6 +85,24 @@ final class RoutedServices {
         router.route(host: bytes.extracting(head.hostRange ?? 0..<0), target: bytes.extracting(head.originTarget))
     }
 
+    private func awakeTarget(in index: Int, _ head: Head, _ bytes: Span<UInt8>) -> Target? {
+        guard backends[index].count > 1, let visitor = stickyVisitor(for: index, head, bytes) else { return nextAwake(in: index) }
+        let client = FNV.hash64(visitor.bytes.span)
+        var best: (target: Target, weight: UInt64)?
+        for target in backends[index] where isAwake(target) {
+            let weight = RendezvousHash.weight(client: client, candidate: target.number)
+            if weight >= best?.weight ?? 0 { best = (target, weight) }
+        }
+        return best?.target
+    }
+
+    /// The visitor's address, if the request must go to that visitor's own target.
+    private func stickyVisitor(for index: Int, _ head: Head, _ bytes: Span<UInt8>) -> IPAddress? {
+        let hint = BalancingHint(head, bytes)
+        guard hint?.isSticky == true || router.isSticky(backend: index) else { return nil }
+        return hint?.visitor ?? VisitorAddress.peerOfServer(head, bytes)
+    }
+
     private func next(in index: Int) -> Target {
         turns[index] = (turns[index] + 1) % backends[index].count
         return backends[index][turns[index]]
@@ -83,10 +111,14 @@ final class RoutedServices {
     private func nextAwake(in index: Int) -> Target? {
         for _ in backends[index].indices {
             let target = next(in: index)
-            if target.service?.isUnreachable == true { rest(target) }
-            if target.restsUntil ?? loop.now <= loop.now { return target }
+            if isAwake(target) { return target }
         }
         return nil
+    }
+
+    private func isAwake(_ target: Target) -> Bool {
+        if target.service?.isUnreachable == true { rest(target) }
+        return target.restsUntil ?? loop.now <= loop.now
     }
 
     private func rest(_ target: Target) {

@@ -96,5 +96,11 @@ extension JSONValue {
         self["metadata"]?[section]?[name]?.string.map { String(decoding: $0.utf8.prefix(100), as: UTF8.self) }
     }
 
+    /// In alphabetical order.
+    var annotationNames: [String] {
+        guard case .object(let members)? = self["metadata"]?["annotations"] else { return [] }
+        return members.map(\.name).sorted()
+    }
+
     var port: UInt16? { integer.flatMap { $0 > 0 ? UInt16(exactly: $0) : nil } }
 }

@@ -23,6 +23,7 @@ struct IngressObject: ClusterObject {
         var host: String
         var text: String
         var isExact: Bool
+        var isImplementationSpecific: Bool
         var backend: Backend
     }
 
@@ -37,6 +38,7 @@ struct IngressObject: ClusterObject {
     /// Why its class keeps it from being served, if its author may expect otherwise.
     var refusal: Complaint?
     var ignored: [Complaint]
+    var foreign: ForeignRequests
     var endpointAnnotation: String?
     /// In the order of the rules, without repeats. A rule may name a host and no paths.
     var hosts: [String] = []
@@ -50,6 +52,10 @@ struct IngressObject: ClusterObject {
 
     /// How many of its rules apply to any host.
     var hostlessCount: Int { paths.count(where: \.host.isEmpty) + (defaultBackend == nil ? 0 : 1) }
+    /// Whether those rules also form an endpoint. Beside hosts it is a second way in, which their rules at the server don't guard.
+    var hasOwnEndpoint: Bool { hostlessCount > 0 && (hosts.isEmpty || endpointAnnotation != nil) }
+    /// Whether it asks for something that the controller can't do. It then only holds its paths.
+    var isUnsupported: Bool { !foreign.unsupported.isEmpty }
 
     init(_ metadata: Metadata, _ object: JSONValue, className: String) {
         self.metadata = metadata
@@ -57,12 +63,16 @@ struct IngressObject: ClusterObject {
         self.className = spec["ingressClassName"]?.string ?? object.mark("annotations", "kubernetes.io/ingress.class")
         isOurs = self.className == className
         ignored = IgnoredFields.ofIngress(object, className: className)
+        foreign = ForeignRequests(object, className: className)
         let entries = object["status"]?["loadBalancer"]?.items("ingress") ?? []
         let addresses = entries.compactMap { ($0["hostname"] ?? $0["ip"])?.string }
         let notes = entries.flatMap { $0.items("ports") }.compactMap { $0["error"]?.string }
-        let prefix = ObjectStatus.heldPrefix(className)
-        heldEndpoints = Set(notes.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) })
-        status = addresses.isEmpty ? .empty : .address(addresses.joined(separator: ","), held: heldEndpoints)
+        func noted(_ prefix: String) -> Set<String> {
+            Set(notes.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) })
+        }
+        heldEndpoints = noted(ObjectStatus.heldPrefix(className))
+        let unsupported = noted(ObjectStatus.unsupportedPrefix(className))
+        status = addresses.isEmpty ? .empty : .address(addresses.joined(separator: ","), held: heldEndpoints, unsupported: unsupported)
         endpointAnnotation = object.mark("annotations", "\(className)/endpoint")
         defaultBackend = spec["defaultBackend"].map { Backend($0) }
         var seen: Set<String> = [""]
@@ -72,7 +82,7 @@ struct IngressObject: ClusterObject {
             paths += (rule["http"]?.items("paths") ?? []).map { path in
                 Path(
                     host: host, text: path["path"]?.string ?? "", isExact: path["pathType"]?.string == "Exact",
-                    backend: Backend(path["backend"]))
+                    isImplementationSpecific: path["pathType"]?.string == "ImplementationSpecific", backend: Backend(path["backend"]))
             }
         }
         serviceNames = Set((paths.map(\.backend.service) + [defaultBackend?.service]).compactMap { $0 })

@@ -23,7 +23,11 @@ struct ServiceObject: ClusterObject {
     var balanceAnnotation: String?
     /// Whether Kubernetes or a service mesh must choose the pod.
     var needsClusterIP: Bool
+    /// Whether each visitor must keep one pod.
+    var isSticky: Bool
     var ignored: [Complaint]
+    /// They count only for the Service's own endpoint. An Ingress is another way in.
+    var foreign: ForeignRequests
     /// Only those for TCP.
     var ports: [Port]
     /// Nil for a headless or an ExternalName Service.
@@ -44,10 +48,11 @@ struct ServiceObject: ClusterObject {
         publicPortAnnotation = object.mark("annotations", "\(className)/public-port")
         let balance = object.mark("annotations", "\(className)/balance")
         balanceAnnotation = balance
-        ignored = IgnoredFields.ofService(metadata.key.name, object, className: className)
+        ignored = IgnoredFields.ofService(object, className: className)
+        foreign = ForeignRequests(object, className: className)
         let spec = object["spec"] ?? .null
-        needsClusterIP =
-            balance == "cluster-ip" || spec["sessionAffinity"]?.string == "ClientIP" || spec["internalTrafficPolicy"]?.string == "Local"
+        needsClusterIP = balance == "cluster-ip" || spec["internalTrafficPolicy"]?.string == "Local"
+        isSticky = spec["sessionAffinity"]?.string == "ClientIP"
         ports = spec.items("ports").compactMap { port in
             guard port["protocol"]?.string ?? "TCP" == "TCP", let number = port["port"]?.port else { return nil }
             return Port(name: port["name"]?.string ?? "", number: number, appProtocol: port["appProtocol"]?.string ?? "")

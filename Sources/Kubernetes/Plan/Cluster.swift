@@ -25,6 +25,15 @@ struct Complaint: Error, Hashable {
         complaint.isWarning = true
         return complaint
     }
+
+    static let namesMax = 8
+
+    /// Names for a message. The list is short enough to leave room for advice.
+    static func list(_ names: [String]) -> String {
+        var shown: [Substring] = []
+        for name in names.prefix(namesMax) where shown.joined().count < 200 { shown.append(name.prefix(80)) }
+        return shown.joined(separator: ", ") + (shown.count < names.count ? ", ..." : "")
+    }
 }
 
 /// Everything that the watches know.
@@ -76,5 +85,7 @@ extension ServiceObject {
 
 extension ServiceObject.Port {
     var isHTTP2: Bool { ["kubernetes.io/h2c", "h2c", "grpc"].contains(appProtocol) }
-    var needsTLS: Bool { ["https", "tls", "grpcs", "kubernetes.io/wss"].contains(appProtocol.lowercased()) }
+    var needsTLS: Bool {
+        appProtocol.isEmpty ? name == "https" : ["https", "tls", "grpcs", "kubernetes.io/wss"].contains(appProtocol.lowercased())
+    }
 }

@@ -16,6 +16,8 @@ struct Destinations {
     let serviceAddress: ServiceAddress?
     /// Never empty.
     let addresses: [ServiceAddress]
+    /// Whether the Service wants each visitor to keep one of them.
+    let isSticky: Bool
     let notices: [Complaint]
 
     /// `kind` is a value of the annotation `piko/protocol`. `headlessMax` replaces `podsMax` for a headless Service.
@@ -56,6 +58,7 @@ struct Destinations {
         }
         let own = host.flatMap { Self.address(scheme + Self.authority($0, port.number)) }
         serviceAddress = own
+        isSticky = service.isSticky
         addresses = pods.isEmpty ? [own].compactMap(\.self) : pods.compactMap { Self.address(scheme + $0) }
         self.notices = notices
         if addresses.isEmpty { throw Complaint("InvalidAddress", "Service \(name) has no valid address") }

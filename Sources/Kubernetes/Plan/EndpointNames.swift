@@ -10,7 +10,7 @@ struct EndpointNames {
 
     /// The endpoint of a Service, or of an Ingress's rules without a host. It is always a DNS label.
     func name(of key: ObjectKey, annotation: String?) throws(Complaint) -> String {
-        guard let annotation else { return defaultName(of: key) }
+        guard let annotation, !isDefault(annotation, of: key) else { return defaultName(of: key) }
         guard KubernetesConfig.isLabel(annotation), KubernetesConfig.isLabel(prefix + annotation), !(prefix + annotation).contains("--")
         else {
             throw Complaint(
@@ -19,6 +19,11 @@ struct EndpointNames {
             )
         }
         return prefix + annotation
+    }
+
+    /// An annotation may spell out the object's own default name, but no other object's.
+    func isDefault(_ annotation: String?, of key: ObjectKey) -> Bool {
+        annotation.map { prefix + $0 == defaultName(of: key) } ?? true
     }
 
     /// The endpoint of an Ingress's host. The dot keeps it apart from all other names.

@@ -11,12 +11,18 @@ struct IngressRoutes: Equatable, RequestRouter {
     /// A rule of a lower rank wins, whatever its path.
     enum Rank: Comparable { case host, anyHost, defaultBackend }
 
+    /// What may follow a rule's path in a request. Among paths of one length, the first kind wins.
+    enum Reach: Comparable { case exact, segments, anyText }
+
     struct Rule: Equatable {
         var rank: Rank
-        var path: [UInt8]
-        var isExact: Bool
-        /// Empty: the backend is missing.
-        var addresses: [ServiceAddress]
+        var path: [UInt8] = []
+        var reach = Reach.segments
+        /// Empty: the rule answers 503.
+        var addresses: [ServiceAddress] = []
+        var isSticky = false
+        /// Whether it only keeps requests from the backend of a shorter path. A served rule for the same path replaces it.
+        var isHold = false
     }
 
     /// Collects the rules of the Ingresses that share a host, oldest first.
@@ -26,19 +32,22 @@ struct IngressRoutes: Equatable, RequestRouter {
         private struct Match: Hashable {
             var rank: Rank
             var path: [UInt8]
-            var isExact: Bool
+            var reach: Reach
         }
 
         private let host: String?
         private var rules: [Rule] = []
         private var owners: [Match: ObjectKey] = [:]
+        /// Only the namespace's limit applies to them. A dropped hold would publish its path.
+        private var holds: [Rule] = []
 
         init(host: String?) { self.host = host }
 
         mutating func add(_ new: [Rule], of key: ObjectKey) -> [Complaint] {
             var complaints: [Complaint] = []
-            for rule in new {
-                let match = Match(rank: rule.rank, path: rule.path, isExact: rule.isExact)
+            holds += new.filter(\.isHold)
+            for rule in new where !rule.isHold {
+                let match = Self.match(of: rule)
                 if let owner = owners[match] {
                     // Each of the Ingresses may have a fallback. That is no mistake.
                     guard rule.rank == .host || host == nil else { continue }
@@ -58,9 +67,13 @@ struct IngressRoutes: Equatable, RequestRouter {
         }
 
         var routes: IngressRoutes {
-            let sorted = rules.sorted { ($0.rank, -$0.path.count, $0.isExact ? 0 : 1) < ($1.rank, -$1.path.count, $1.isExact ? 0 : 1) }
+            var taken = Set(owners.keys)
+            let all = rules + holds.filter { taken.insert(Self.match(of: $0)).inserted }
+            let sorted = all.sorted { ($0.rank, -$0.path.count, $0.reach) < ($1.rank, -$1.path.count, $1.reach) }
             return IngressRoutes(host: host.map { Array($0.utf8) }, rules: sorted)
         }
+
+        private static func match(of rule: Rule) -> Match { Match(rank: rule.rank, path: rule.path, reach: rule.reach) }
     }
 
     private static let notFound = HTTPError(status: 404, reason: "no Ingress rule matches this host and path")
@@ -81,6 +94,8 @@ struct IngressRoutes: Equatable, RequestRouter {
         self.rules = rules
         backends = rules.map(\.addresses)
     }
+
+    func isSticky(backend: Int) -> Bool { rules[backend].isSticky }
 
     func route(host: Span<UInt8>, target: Span<UInt8>) -> Result<Int, HTTPError> {
         guard matches(host: host) else { return .failure(Self.notFound) }
@@ -120,9 +135,10 @@ struct IngressRoutes: Equatable, RequestRouter {
     private func match(_ path: Span<UInt8>) -> Int? {
         for index in rules.indices {
             let rule = rules[index].path
-            guard path.count == rule.count || (!rules[index].isExact && path.count > rule.count && path[rule.count] == RequestPath.slash)
-            else {
-                continue
+            guard path.count >= rule.count else { continue }
+            if path.count > rule.count {
+                let reach = rules[index].reach
+                guard reach == .anyText || (reach == .segments && path[rule.count] == RequestPath.slash) else { continue }
             }
             var same = 0
             while same < rule.count, rule[same] == path[same] { same += 1 }

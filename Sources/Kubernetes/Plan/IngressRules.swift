@@ -9,41 +9,41 @@ struct IngressRules {
 
     private(set) var complaints: [Complaint] = []
     private var byHost: [String: [IngressRoutes.Rule]] = [:]
-    private var backends: [IngressObject.Backend: [ServiceAddress]] = [:]
+    private var backends: [IngressObject.Backend: Destinations] = [:]
+    private let ingress: IngressObject
 
     init(_ ingress: IngressObject, in cluster: Cluster, allowsExternal: Bool) {
-        for backend in ingress.paths.map(\.backend) + [ingress.defaultBackend].compactMap({ $0 }) where backends[backend] == nil {
-            do throws(Complaint) {
-                let found = try Self.destinations(of: backend, ingress.metadata.key.namespace, cluster, allowsExternal: allowsExternal)
-                backends[backend] = found.addresses
-                complaints += found.notices
-            } catch {
-                // The rule stays and answers 503. Otherwise its requests would reach the backend of a shorter path.
-                backends[backend] = []
-                complaints.append(error)
-            }
-        }
+        self.ingress = ingress
+        if !ingress.isUnsupported { findBackends(in: cluster, allowsExternal: allowsExternal) }
         for path in ingress.paths {
-            guard let bytes = Self.bytes(of: path) else {
-                complaints.append(
-                    Complaint(
-                        "InvalidPath",
-                        "path \"\(path.text.prefix(80))\" is ignored; use a plain path of up to \(Self.pathBytesMax) bytes, not a pattern"))
+            guard let rule = rule(for: path) else {
+                let message = "path \"\(path.text.prefix(80))\" is ignored; use a plain path of up to \(Self.pathBytesMax) bytes"
+                complaints.append(Complaint("InvalidPath", message))
                 continue
             }
-            byHost[path.host, default: []].append(
-                IngressRoutes.Rule(
-                    rank: path.host.isEmpty ? .anyHost : .host, path: bytes, isExact: path.isExact, addresses: backends[path.backend] ?? [])
-            )
+            byHost[path.host, default: []].append(rule)
         }
         if let backend = ingress.defaultBackend {
-            byHost["", default: []].append(
-                IngressRoutes.Rule(rank: .defaultBackend, path: [], isExact: false, addresses: backends[backend] ?? []))
+            let rule = leading(IngressRoutes.Rule(rank: .defaultBackend), to: backend)
+            byHost["", default: []].append(rule)
         }
     }
 
     /// The rules that apply to a host. Rules without a host, and the default backend, apply to each host of the same Ingress.
     func rules(for host: String?) -> [IngressRoutes.Rule] { (host.flatMap { byHost[$0] } ?? []) + (byHost[""] ?? []) }
+
+    private mutating func findBackends(in cluster: Cluster, allowsExternal: Bool) {
+        var seen: Set<IngressObject.Backend> = []
+        for backend in ingress.paths.map(\.backend) + [ingress.defaultBackend].compactMap(\.self) where seen.insert(backend).inserted {
+            do throws(Complaint) {
+                let found = try Self.destinations(of: backend, ingress.metadata.key.namespace, cluster, allowsExternal: allowsExternal)
+                backends[backend] = found
+                complaints += found.notices
+            } catch {
+                complaints.append(error)
+            }
+        }
+    }
 
     private static func destinations(
         of backend: IngressObject.Backend, _ namespace: String, _ cluster: Cluster, allowsExternal: Bool
@@ -57,9 +57,37 @@ struct IngressRules {
             service, port: port, slices: cluster.slices(of: service), kind: port.isHTTP2 ? "h2c" : "http", allowsExternal: allowsExternal)
     }
 
-    /// The path as requests are compared with it. A prefix loses its final slashes, so "/" becomes empty.
-    private static func bytes(of path: IngressObject.Path) -> [UInt8]? {
-        let text = Array((path.text.isEmpty ? "/" : path.text).utf8)
+    /// Nil if the path is invalid.
+    private mutating func rule(for path: IngressObject.Path) -> IngressRoutes.Rule? {
+        let rank: IngressRoutes.Rank = path.host.isEmpty ? .anyHost : .host
+        let text = !path.isExact && path.text.hasSuffix("/*") ? String(path.text.dropLast()) : path.text
+        guard let pattern = PathPattern(text, mayBeRegex: path.isImplementationSpecific || ingress.isUnsupported) else {
+            let reach: IngressRoutes.Reach = path.isExact ? .exact : .segments
+            guard let bytes = Self.bytes(of: text, reach: reach) else { return nil }
+            return leading(IngressRoutes.Rule(rank: rank, path: bytes, reach: reach), to: path.backend)
+        }
+        // A served "/" replaces the hold of "/(.*)". It must not replace that of "/(admin|staff)", if this Ingress may ask for a login.
+        let givesWay = pattern.prefix.hasSuffix("/") && !(pattern.isSelective && ingress.isUnsupported)
+        let reach: IngressRoutes.Reach = pattern.endsAtSegment || givesWay ? .segments : .anyText
+        guard let bytes = Self.bytes(of: pattern.prefix, reach: reach) else { return nil }
+        let outcome = "paths that start with \"\(pattern.prefix.prefix(80))\" answer 503 unless they have a rule of their own"
+        complaints.append(Complaint("InvalidPath", "\"\(path.text.prefix(80))\" is a pattern, so \(outcome); use a plain path"))
+        return IngressRoutes.Rule(rank: rank, path: bytes, reach: reach, isHold: true)
+    }
+
+    private func leading(_ rule: IngressRoutes.Rule, to backend: IngressObject.Backend) -> IngressRoutes.Rule {
+        var rule = rule
+        rule.isHold = ingress.isUnsupported
+        // Without a backend, the rule stays and answers 503. Otherwise its requests would reach the backend of a shorter path.
+        guard let found = backends[backend] else { return rule }
+        rule.addresses = found.addresses
+        rule.isSticky = found.isSticky || ingress.foreign.isSticky
+        return rule
+    }
+
+    /// The path as requests are compared with it. A prefix of segments loses its final slashes, so "/" becomes empty.
+    private static func bytes(of path: String, reach: IngressRoutes.Reach) -> [UInt8]? {
+        let text = Array((path.isEmpty ? "/" : path).utf8)
         guard text.count <= pathBytesMax, text.first == RequestPath.slash,
             text.allSatisfy({ $0 > 0x20 && !"\u{7f}?#*\\".utf8.contains($0) })
         else {
@@ -67,7 +95,7 @@ struct IngressRules {
         }
         var bytes = PathReadings.strict(text)
         guard PathReadings.lenient(text, reach: 0, keepsHashes: true)?.last?.path == bytes else { return nil }
-        while !path.isExact, bytes.last == RequestPath.slash { bytes.removeLast() }
+        while reach == .segments, bytes.last == RequestPath.slash { bytes.removeLast() }
         return bytes
     }
 }

@@ -23,6 +23,8 @@ struct Plan: Equatable {
         var complaints: [Complaint] = []
         /// Of an Ingress: the endpoints that its status must record.
         var held: Set<String> = []
+        /// Of an Ingress: the annotations that its status must name.
+        var unsupported: Set<String> = []
     }
 
     var listeners: [Listener] = []
@@ -82,15 +84,15 @@ struct Planner {
     private mutating func reserve(_ service: ServiceObject) {
         let key = service.metadata.key
         guard let endpoint = try? names.name(of: key, annotation: service.endpointAnnotation) else { return }
-        if service.endpointAnnotation == nil { defaultNames[endpoint] = key.namespace }
+        if names.isDefault(service.endpointAnnotation, of: key) { defaultNames[endpoint] = key.namespace }
         holders.note(key, asks: [endpoint], held: Set([service.heldEndpoint].compactMap(\.self)))
     }
 
     private mutating func reserve(_ ingress: IngressObject) {
         let key = ingress.metadata.key
         var endpoints = ingress.hosts.prefix(Self.hostsMax).map(names.name(ofHost:))
-        if ingress.hostlessCount > 0, let endpoint = try? names.name(of: key, annotation: ingress.endpointAnnotation) {
-            if ingress.endpointAnnotation == nil { defaultNames[endpoint] = key.namespace }
+        if ingress.hasOwnEndpoint, let endpoint = try? names.name(of: key, annotation: ingress.endpointAnnotation) {
+            if names.isDefault(ingress.endpointAnnotation, of: key) { defaultNames[endpoint] = key.namespace }
             endpoints.append(endpoint)
         }
         holders.note(key, asks: endpoints, held: ingress.heldEndpoints)
@@ -117,6 +119,11 @@ struct Planner {
         plan.listeners += listeners
     }
 
+    private func refusal(_ foreign: ForeignRequests, endpoints: [String]) -> Complaint? {
+        let tenant = config.agent.connect.token.tenantID
+        return foreign.refusal(endpoints: endpoints.map { tenant.isEmpty ? $0 : "\(tenant)/\($0)" }, className: config.className)
+    }
+
     // MARK: Services
 
     private mutating func add(_ service: ServiceObject) {
@@ -130,6 +137,7 @@ struct Planner {
             // A Service keeps its name while it is broken, so that its clients never reach another team's Service.
             try take(endpoint, for: key)
             held = "endpoint \(endpoint): "
+            if let refusal = refusal(service.foreign, endpoints: [endpoint]) { throw refusal }
             let port = try port(of: service)
             let kind = service.protocolAnnotation ?? (port.isHTTP2 ? "h2c" : port.appProtocol == "tcp" ? "tcp" : "http")
             guard ["http", "h2c", "grpc", "tcp"].contains(kind) else {
@@ -148,10 +156,10 @@ struct Planner {
                 addresses.map { Plan.Listener(endpoint: endpoint, address: $0, isTCP: kind == "tcp", publicPort: publicPort) },
                 in: key.namespace)
             if found.serviceAddress != nil, kind != "tcp" {
-                let rule = IngressRoutes.Rule(rank: .defaultBackend, path: [], isExact: false, addresses: found.addresses)
+                let rule = IngressRoutes.Rule(rank: .defaultBackend, addresses: found.addresses, isSticky: found.isSticky)
                 _ = tables[endpoint, default: IngressRoutes.Builder(host: nil)].add([rule], of: key)
             }
-            plan.outcomes[key] = Plan.Outcome(endpoints: [endpoint], complaints: found.notices)
+            plan.outcomes[key] = Plan.Outcome(endpoints: [endpoint], complaints: found.notices + service.foreign.notices)
         } catch {
             plan.outcomes[key] = Plan.Outcome(complaints: [Complaint(error.reason, held + error.message)])
         }
@@ -186,7 +194,7 @@ struct Planner {
         if ingress.hosts.count > Self.hostsMax {
             outcome.complaints.append(Complaint("TooManyHosts", "only the first \(Self.hostsMax) hosts are served; split the Ingress"))
         }
-        let hosts: [String?] = Array(ingress.hosts.prefix(Self.hostsMax)) + (shared > 0 ? [nil] : [])
+        let hosts: [String?] = Array(ingress.hosts.prefix(Self.hostsMax)) + (ingress.hasOwnEndpoint ? [nil] : [])
         for host in hosts {
             do throws(Complaint) {
                 let endpoint = try open(host, for: ingress)
@@ -200,6 +208,12 @@ struct Planner {
             } catch {
                 outcome.complaints.append(error)
             }
+        }
+        if let refusal = refusal(ingress.foreign, endpoints: outcome.endpoints) {
+            outcome.complaints.insert(refusal, at: 0)
+            outcome.unsupported = ingress.foreign.statusNames
+        } else {
+            outcome.complaints += ingress.foreign.notices
         }
         if config.hasSeveralNamespaces { outcome.held = Set(outcome.endpoints) }
         plan.outcomes[key] = outcome

@@ -12,8 +12,8 @@ enum ObjectStatus: Equatable {
     case empty
     /// Of a Service. The condition is true if the reason is `connected`.
     case condition(reason: String, message: String)
-    /// Of an Ingress, with the endpoints that it holds.
-    case address(String, held: Set<String> = [])
+    /// Of an Ingress, with the endpoints that it holds and the annotations that keep it from being served.
+    case address(String, held: Set<String> = [], unsupported: Set<String> = [])
 
     static let connected = "Connected"
     static let notConnected = "NotConnected"
@@ -24,10 +24,14 @@ enum ObjectStatus: Equatable {
         return String(message.dropFirst("endpoint ".count).prefix { $0 != " " && $0 != ":" })
     }
 
-    var held: Set<String> { if case .address(_, let held) = self { held } else { [] } }
+    var held: Set<String> { if case .address(_, let held, _) = self { held } else { [] } }
+    var unsupported: Set<String> { if case .address(_, _, let names) = self { names } else { [] } }
+    /// Whether an Ingress's status has records that only this controller writes.
+    var hasRecords: Bool { !held.isEmpty || !unsupported.isEmpty }
 
     /// Starts the record of a held endpoint. The record is a port's `error`, because an Ingress's status has no other field for text.
     static func heldPrefix(_ className: String) -> String { "\(className)/Holds." }
+    static func unsupportedPrefix(_ className: String) -> String { "\(className)/Unsupported." }
 
     static func conditionType(_ className: String) -> String { "\(className)/Exposed" }
 }
@@ -84,10 +88,10 @@ struct Write: Equatable {
                     Self.texts(["type": type, "status": truth, "reason": reason, "message": message, "lastTransitionTime": time])
                 ])
             ])
-        case .address(let address, let held):
-            let ports = held.sorted().map {
-                Self.object(["port": .integer(443), "protocol": .string("TCP"), "error": .string(ObjectStatus.heldPrefix(className) + $0)])
-            }
+        case .address(let address, let held, let unsupported):
+            var records = held.map { ObjectStatus.heldPrefix(className) + $0 }
+            records += unsupported.map { ObjectStatus.unsupportedPrefix(className) + $0 }
+            let ports = records.sorted().map { Self.object(["port": .integer(443), "protocol": .string("TCP"), "error": .string($0)]) }
             let name = JSONMember(IPAddress(text: address) == nil ? "hostname" : "ip", .string(address))
             let entry = JSONValue.object([name] + (ports.isEmpty ? [] : [JSONMember("ports", .array(ports))]))
             return Self.object(["loadBalancer": Self.object(["ingress": .array([entry])])])

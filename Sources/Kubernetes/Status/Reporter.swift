@@ -56,7 +56,7 @@ struct Reporter {
             var record = previous[object.key].flatMap { $0.uid == object.uid ? $0 : nil } ?? Record(uid: object.uid)
             if let outcome = plan.outcomes[object.key] {
                 writes += report(outcome, states, of: object, observed: observed, &record, now: now)
-            } else if observed != .empty, object.key.kind == .service || record.address == observed || !observed.held.isEmpty {
+            } else if observed != .empty, object.key.kind == .service || record.address == observed || observed.hasRecords {
                 // An Ingress of another class keeps its status, unless this controller put it there.
                 if isDue(.empty, record, now: now) { writes.append(Write(object: object, content: .status(.empty))) }
             } else if let refusal = cluster.ingresses[object.key]?.refusal {
@@ -121,8 +121,9 @@ struct Reporter {
         var writes = events(complaints, of: object, &record, now: now)
         let known = status(of: object.key.kind, outcome, states, complaint: failures.first?.complaint)
         // What an Ingress holds does not depend on a tunnel. An outdated record would let it take a host back.
-        let isOutdated = object.key.kind == .ingress && observed != .empty && observed.held != outcome.held
-        guard let wanted = known ?? (isOutdated ? .address(ingressAddress, held: outcome.held) : nil) else { return writes }
+        let hasOtherRecords = observed.held != outcome.held || observed.unsupported != outcome.unsupported
+        let isOutdated = object.key.kind == .ingress && observed != .empty && hasOtherRecords
+        guard let wanted = known ?? (isOutdated ? address(for: outcome) : nil) else { return writes }
         if case .address = wanted { record.address = wanted }
         if !Self.isSame(wanted, observed), isDue(wanted, record, now: now) {
             writes.append(Write(object: object, content: .status(wanted)))
@@ -150,13 +151,17 @@ struct Reporter {
     {
         for endpoint in outcome.endpoints {
             guard case .connected(let url)? = states[endpoint] else { continue }
-            if kind == .ingress { return .address(ingressAddress, held: outcome.held) }
+            if kind == .ingress { return address(for: outcome) }
             return .condition(reason: ObjectStatus.connected, message: "endpoint \(endpoint)" + (url.map { " at \($0)" } ?? ""))
         }
         // An Ingress keeps its address while this replica fails: another may serve it, and external-dns would delete its records.
         if kind == .ingress { return outcome.endpoints.isEmpty ? .empty : nil }
         if outcome.endpoints.contains(where: { states[$0] ?? .connecting == .connecting }) { return nil }
         return complaint.map { .condition(reason: $0.reason, message: $0.message) }
+    }
+
+    private func address(for outcome: Plan.Outcome) -> ObjectStatus {
+        .address(ingressAddress, held: outcome.held, unsupported: outcome.unsupported)
     }
 
     private mutating func isDue(_ status: ObjectStatus, _ record: Record, now: Instant) -> Bool {

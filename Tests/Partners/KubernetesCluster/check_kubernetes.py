@@ -13,6 +13,7 @@ sys.path.append(str(Path(__file__).resolve().parents[2] / "Image"))
 import controller_parts  # noqa: E402
 import domain_parts  # noqa: E402
 import gateway_api  # noqa: E402
+import nginx_parts  # noqa: E402
 import rendered_chart  # noqa: E402
 import server_parts  # noqa: E402
 from cluster import Cluster, Failure  # noqa: E402
@@ -27,7 +28,7 @@ SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
     server_parts.installs, server_parts.zero, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
     domain_parts.guide, domain_parts.machine, domain_parts.former, domain_parts.released, domain_parts.proxied, rendered_chart.rendered,
-    controller_parts.services, controller_parts.ingress, controller_parts.balance,
+    controller_parts.services, controller_parts.ingress, controller_parts.balance, nginx_parts.logins, nginx_parts.sticky,
     controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
 
 

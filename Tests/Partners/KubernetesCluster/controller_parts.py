@@ -149,6 +149,11 @@ def ingress(cluster):
     ok("an Ingress that changes its class loses its routes and its address")
 
 
+def received(cluster, pods):
+    """The requests on each pod's open connections. A request is one TCP segment, and probes send none."""
+    return [sum(map(int, re.findall(r"data_segs_in:(\d+)", run(f"nsenter -t {cluster.process(pod)} -n ss -Htni")))) for pod in pods]
+
+
 def balance(cluster):
     client = shop(cluster)
     start_pod("shop", "ten", "piko-demo-service --listen :3000", count=10, http=3000)
@@ -162,15 +167,11 @@ def balance(cluster):
     apply("shop", ingress_object("ten", [("ten.shop.test", "Prefix", "/", "ten")], ingressClassName="public", tls=[{"secretName": "x"}]),
           {"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "public"}, "spec": {"controller": "piko/kubernetes"}})
 
-    def received():
-        """The requests on each pod's open connections. A request is one TCP segment, and probes send none."""
-        return [sum(map(int, re.findall(r"data_segs_in:(\d+)", run(f"nsenter -t {cluster.process(pod)} -n ss -Htni")))) for pod in pods]
-
     for kind, host in ("an Ingress", "ten.shop.test"), ("a labelled Service", f"ten--shop.{DOMAIN}"):
         wait_until(lambda: client.get(host)[0] == 200, 60, f"{kind} answers")
-        before = received()
+        before = received(cluster, pods)
         statuses = {client.get(host)[0] for _ in range(100)}
-        shares = [now - then for now, then in zip(received(), before, strict=True)]
+        shares = [now - then for now, then in zip(received(cluster, pods), before, strict=True)]
         expect(statuses == {200} and sum(shares) == 100 and min(shares) >= 8, f"100 requests to {kind} reach all ten pods: {shares}")
     wait_until(lambda: "TLSIgnored" in events(cluster, "ten"), 30, "spec.tls gets an Event")
     wait_until(lambda: "allow_external" in json.dumps(cluster.get("shop", "services/own")["status"]), 30, "the hand-made slice is seen")
