@@ -96,11 +96,9 @@ def test_rebuilt_nodes_that_meet_only_each_other_wait_for_the_third(machines, ha
         node.wait_guarded()
 
 
-def test_a_revocation_and_a_restart_do_not_end_the_wait(machines):
-    node = machines["b"].start(RIGHT, join="ab")
-    awaits(node, machines["a"].gossip)
-    node.call_api("POST", "revocations", {"jti": "stolen", "tenant": "*"})
-    assert node.status("records")["records"] == 1
+def test_a_revocation_is_no_copy_of_the_clusters_records(machines):
+    node = machines["b"].start(RIGHT, join="b").wait_ready()
+    assert node.call_api("POST", "revocations", {"jti": "stolen", "tenant": "*"}) in (200, 201)
     assert node.server.stop() == 0
     awaits(node.start(RIGHT, join="ab"), machines["a"].gossip)
 

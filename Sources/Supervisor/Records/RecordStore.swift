@@ -50,7 +50,7 @@ final class RecordStore: ReplicaHost {
     private(set) var members: [String: MemberRecord] = [:]
     /// Whether the disk had no records when this program started.
     private(set) var startedEmpty = true
-    /// Whether the disk had nothing but what a node may store while it waits for its cluster.
+    /// Whether `isConfigured` was false when this program started.
     private(set) var startedUnconfigured = true
     /// Whether the previous program had pulled another node's records. Without a lasting folder, no record shows that.
     var hadPulledBeforeUpgrade = false
@@ -115,7 +115,7 @@ final class RecordStore: ReplicaHost {
     var isInUse: Bool { count > 0 || map.all.contains { $0.key.kind != .node } }
 
     var hasOwners: Bool { map.count(of: .user) + map.count(of: .tenant) > 0 }
-    /// A node that waits for its cluster refuses these writes. It does store revocations, so those prove nothing.
+    /// Other records, such as revocations and certificates, don't show that the node has its cluster's rules.
     var isConfigured: Bool { hasOwners || map.count(of: .rule) + map.count(of: .settings) > 0 }
 
     var level: RecordLevel { hasHadGuard || log.areRulesLost ? .guards : isInUse ? .others : .members }
