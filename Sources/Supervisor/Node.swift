@@ -107,7 +107,7 @@ final class Node {
         ListenerNotes(
             parts.loop, registry: registry, agents: memory.agents, reporter: reporter, readiness: readiness, cluster: currentCluster),
         CapabilityWatch(records: parts.records) { [unowned self] in features.flatMap { $0.capabilityUses } },
-        ExposedTenants(lifecycle: lifecycle, reporter: reporter) { [leases] in leases.facts.tlsEndpoints },
+        ImpliedGuards(lifecycle: lifecycle, guards: guards),
         tokens, keyChange, events, commands,
     ]
     private(set) lazy var tenants = TenantStore(
