@@ -11,11 +11,42 @@ internal import PikoServerSettings
 
 enum ServerCheck {
     /// The effective configuration as YAML, with what its automatic values come to on this machine.
-    static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
-        let environment = ProgramEnvironment.variables
+    static func run(_ invocation: Invocation, environment: [String: String]) throws(CommandFailure) -> String {
+        do throws(CommandFailure) {
+            return try describe(invocation, environment)
+        } catch {
+            var lines = error.message.split(separator: "\n").map(String.init)
+            for line in findings(invocation, environment) where !lines.contains(line) { lines.append(line) }
+            throw CommandFailure(lines.joined(separator: "\n"))
+        }
+    }
+
+    /// Reads the settings as a start would, which goes on after most mistakes. So one run names them all.
+    private static func findings(_ invocation: Invocation, _ environment: [String: String]) -> [String] {
+        var start = invocation
+        start.command = .serverRun
+        guard FileContents.isFileOrNothing(invocation.configPath ?? ""),
+            var config = try? ConfigurationFile.load(ServerConfig.self, start, environment: environment)
+        else { return [] }
+        var lines = config.tolerated.map { ConfigError($0.message).description }
+        do throws(CommandFailure) {
+            config = try readTenants(config, environment, expands: invocation.expandsEnvironment)
+        } catch {
+            lines += error.message.split(separator: "\n").map(String.init)
+        }
+        return lines + closingDefaults(config, OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners)
+    }
+
+    private static func closingDefaults(_ config: ServerConfig, _ owners: StoredOwners) -> [String] {
+        var whole = config
+        whole.upstream.tenants += owners.tenants
+        return ClosingDefaults.lines(whole).map { VisibleText.escaping($0) }
+    }
+
+    private static func describe(_ invocation: Invocation, _ environment: [String: String]) throws(CommandFailure) -> String {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
         let noteOnState = try checkStateFolder(config, invocation)
-        let tenants = try readTenants(config, invocation.expandsEnvironment ? environment : nil)
+        let tenants = try readTenants(config, environment, expands: invocation.expandsEnvironment)
         let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners
         let overlaps = OwnerMap.mistakes(of: config, beside: owners.book.held)
         guard overlaps.isEmpty else { throw CommandFailure(overlaps.map { ConfigError($0).description }.joined(separator: "\n")) }
@@ -38,6 +69,7 @@ enum ServerCheck {
         }
         for conflict in owners.conflicts(with: tenants) { text += "# Warning: \(VisibleText.escaping(conflict))\n" }
         for warning in tenants.warnings { text += "# Warning: \(VisibleText.escaping("\(warning.key): \(warning.message)"))\n" }
+        for line in closingDefaults(tenants, owners) { text += "# \(line)\n" }
         if let note = RulesConfig.noteOnTenants(config) { text += "# Note: \(VisibleText.escaping(note))\n" }
         let client = (try? FileContents.readFile(config.proxy.nodeTLS.certificate, bytesMax: 1 << 20)) ?? []
         if !CertificateFacts.read(client).allSatisfy(\.servesClients) {
@@ -69,19 +101,20 @@ extension ServerCheck {
     }
 
     /// The configuration with the tenants of its folder. Lists every file with an error.
-    static func readTenants(_ config: ServerConfig, _ environment: [String: String]?) throws(CommandFailure) -> ServerConfig {
+    static func readTenants(_ config: ServerConfig, _ environment: [String: String], expands: Bool) throws(CommandFailure) -> ServerConfig {
         let folder = config.upstream.tenantsFolder
         if folder.isEmpty { return config }
         var whole = TenantSet(config)
         var errors: [String] = []
         var (tenants, broken) = ([String: TenantConfig](), [String: Set<String>]())
-        let home = HomeFolder(ProgramEnvironment.variables)
+        let home = HomeFolder(environment)
+        let variables = expands ? environment : nil
         do throws(SystemError) {
             for name in try FileContents.names(in: folder) {
                 guard let id = TenantFile.tenant(of: name) else { continue }
                 let path = "\(folder)/\(name)"
                 do throws(ConfigError) {
-                    let tenant = try TenantFile.read(path, tenant: id, environment: environment, home: home, FileContents.readFile)
+                    let tenant = try TenantFile.read(path, tenant: id, environment: variables, home: home, FileContents.readFile)
                     try config.check(tenant, path)
                     if let error = RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first { throw ConfigError(error.message) }
                     try checkKeys(of: tenant.auth, "\(path): auth")
@@ -95,7 +128,7 @@ extension ServerCheck {
         } catch {
             throw CommandFailure(ConfigError("upstream.tenants_dir: \(error)").description)
         }
-        let state = config.server.stateFolder(environment: ProgramEnvironment.variables)
+        let state = config.server.stateFolder(environment: environment)
         let record = state.isEmpty ? nil : try? FileContents.readFile("\(state)/\(TenantFileLedger.fileName)", bytesMax: 1 << 28)
         var owners = TenantFileLedger(record: record ?? [])
         let refusals = owners.judge(tenants, broken: broken, config)
@@ -186,12 +219,13 @@ enum ConfigurationFile {
         }
         return try reporting { () throws(ConfigError) in
             guard type == ServerConfig.self else { return try Value(invocation, environment: environment, read: read) }
-            return try StoredSettings(invocation, environment: environment).load(read: read) { (value: Value) in
-                guard let config = value as? ServerConfig else { return }
+            let config = try StoredSettings(invocation, environment: environment).load(read: read) { config in
                 for (path, kind) in DomainFiles.used(by: config) where FileAccess.isMissing(path) {
                     standIns[path] = Array((kind == .revocations ? DomainFiles.emptyRevocations : TokenCommand.makeSecret()).utf8)
                 }
             }
+            guard let value = config as? Value else { preconditionFailure("the type is ServerConfig") }
+            return value
         }
     }
 

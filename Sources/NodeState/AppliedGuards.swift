@@ -36,4 +36,11 @@ extension SettingValues {
     }
 
     package var rules: [EndpointRule] { (texts["endpoints"] ?? []).map(GuardList.entry) }
+
+    /// The lists of `upstream.tenants`.
+    package var tenantRules: [(key: String, tenant: String, rules: [EndpointRule])] {
+        texts.keys.filter { $0.hasSuffix(".endpoints") }.sorted().map { key in
+            (key, self[key.dropLast("endpoints".count) + "id"], texts[key, default: []].map(GuardList.entry))
+        }
+    }
 }

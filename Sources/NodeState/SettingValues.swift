@@ -143,8 +143,7 @@ package struct SettingValues: Equatable, Sendable {
     package static func nulls(in file: ConfigFile) -> [String] {
         func nulls(_ node: YAMLNode, _ path: [String]) -> [String] {
             if case .map(let entries) = node.content { return entries.flatMap { nulls($0.value, path + [$0.key]) } }
-            // A section whose keys are all commented out has no value either, but removes nothing.
-            return node.isNull && node.content != .scalar(text: "", isQuoted: false) ? [path.joined(separator: ".")] : []
+            return node.isWrittenNull ? [path.joined(separator: ".")] : []
         }
         let bytes = file.normalised.bytes
         return (try? YAML.read(bytes.span, limits: file.limits)).map { nulls($0, []) } ?? []

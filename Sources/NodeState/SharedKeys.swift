@@ -34,7 +34,7 @@ package enum SharedKeys {
 
     /// What other nodes can use of a node's settings. `host`: that node's address.
     package static func part(of values: SettingValues, host: String) -> SettingValues {
-        var shared = values.filter(contains)
+        var shared = namingPortTenants(values.filter(contains))
         for key in shared.texts.keys where key.hasSuffix(".bind_addr") {
             guard let (bound, ports) = split(shared[key]), !["", "0.0.0.0", "::", ownHost].contains(bound) else { continue }
             if bound == host {
@@ -49,6 +49,16 @@ package enum SharedKeys {
             }
         }
         return shared
+    }
+
+    /// Version 0.11.0 would open private tenants at an SNI port that does not name its tenants.
+    private static func namingPortTenants(_ values: SettingValues) -> SettingValues {
+        var named = values
+        for key in values.texts.keys where key.hasSuffix(".route") && values[key] == PortRoute.sni.rawValue {
+            let tenants = key.dropLast("route".count) + "tenants"
+            if values[String(tenants)].isEmpty { named.texts[String(tenants)] = [PortTenants.public.rawValue] }
+        }
+        return named
     }
 
     /// Shared settings as the node with that address uses them.
@@ -77,8 +87,9 @@ package enum SharedKeys {
     package static func differences(own: SettingsBundle, shared: SettingsBundle) -> [String] {
         // Before `invite-node` has shared all settings, each node's file has the rest.
         let isComplete = !shared.values["server.domain"].isEmpty
+        let values = namingPortTenants(shared.values)
         return own.values.removing(tuning).keys.filter { key in
-            (isComplete || shared.values.texts[key] != nil) && own.values.under(key).yaml != shared.values.under(key).yaml
+            (isComplete || values.texts[key] != nil) && own.values.under(key).yaml != values.under(key).yaml
         }
     }
 

@@ -4,7 +4,7 @@
 
 package import PikoConfig
 internal import PikoReactor
-internal import PikoServerSettings
+package import PikoServerSettings
 
 /// All sources of one server's settings. Paths in `shared` and `node` begin at the state folder.
 package struct StoredSettings {
@@ -28,6 +28,8 @@ package struct StoredSettings {
     package init(_ invocation: Invocation, environment: [String: String]) throws(ConfigError) {
         (self.invocation, self.environment) = (invocation, environment)
         file = try ServerConfig.file(invocation, FileContents.read)
+        // A full disk or a power cut leaves such a file, and the defaults would open every port.
+        if let file, file.bytes.isEmpty { throw Self.blank(file.name) }
         given = try SettingValues(invocation, file: file, environment: environment)
         let isNamed = !given["server.state_dir"].isEmpty
         // Someone who describes a server may not mean the node in the default folder. See `refuseIgnoredNode`.
@@ -41,6 +43,26 @@ package struct StoredSettings {
         if shared.texts.isEmpty, !node["cluster.join"].isEmpty, own["server.domain"].isEmpty, hasClusterKey {
             throw ConfigError("\(folder)/\(Self.sharedName): is missing or empty; move the folder away, and join the cluster again")
         }
+    }
+
+    package static func blank(_ path: String) -> ConfigError {
+        ConfigError("\(path): has no settings; restore the file, or write {} to reset everything to its default")
+    }
+
+    /// Set if the settings have no domain, although the server had one. Other commands than `check` lack the server's file and flags.
+    private var lostDomain: String? {
+        guard [.serverRun, .serverCheck].contains(invocation.command), shared.merging(own)["server.domain"].isEmpty else { return nil }
+        let isNamed = given.texts["server.state_dir"] != nil || environment["STATE_DIRECTORY"] != nil
+        guard isNamed || file != nil else { return nil }
+        // With the domain, the file has also lost the default folder.
+        let state = isNamed ? folder : DomainDefaults.stateFolder(environment: environment)
+        let terms = DomainFiles(folder: state).terms
+        guard !state.isEmpty, FileAccess.owner(of: terms) != nil else { return nil }
+        let separate = isNamed ? "" : ". For a separate server, set server.state_dir to another folder, or to \"\" for none"
+        return """
+            server.domain: is missing, but \(state) belongs to a server with a domain; set it again. To give up the domain and its \
+            guards, stop that server and delete \(terms)\(separate)
+            """
     }
 
     /// Throws if a start would pass over the node in the default folder, and so open that node's ports without its guards.
@@ -96,16 +118,21 @@ package struct StoredSettings {
     package var localised: SettingValues { SharedKeys.localised(shared, host: SharedKeys.host(of: own)).resolvingPaths(in: folder) }
 
     /// The configuration from all sources. `beforeFiles` sees it before the files that it names are read.
-    package func load<Value: Configuration, Failure: Error>(
-        read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8], beforeFiles: (Value) throws(ConfigError) -> Void = { _ in }
-    ) throws(ConfigError) -> Value {
+    package func load<Failure: Error>(
+        read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8],
+        beforeFiles: (ServerConfig) throws(ConfigError) -> Void = { _ in }
+    ) throws(ConfigError) -> ServerConfig {
+        let lostDomain = lostDomain
+        if let lostDomain, !invocation.tolerates { throw ConfigError(lostDomain) }
         let values = localised.merging(node.resolvingPaths(in: folder))
         let stored = values.texts.isEmpty ? [] : [ConfigFile(name: "the settings in \(folder)", bytes: values.yaml)]
         func readOnce(_ path: String, bytesMax: Int) throws(Failure) -> [UInt8] {
             if let file, file.name == path { return file.bytes }
             return try read(path, bytesMax)
         }
-        return try Value(invocation, stored: stored, environment: environment, read: readOnce, beforeFiles: beforeFiles)
+        var config = try ServerConfig(invocation, stored: stored, environment: environment, read: readOnce, beforeFiles: beforeFiles)
+        if let lostDomain { config.tolerateLostDomain(lostDomain) }
+        return config
     }
 
     /// Removes the copies of files that no setting names any more.

@@ -17,7 +17,7 @@ public struct StoredOwners {
 
     public let book: OwnerBook
     /// The tenants that are records, the oldest first.
-    private let tenants: [TenantConfig]
+    package let tenants: [TenantConfig]
     private let leases: [Lease]
     /// The tenants that have a file at any node of a cluster.
     private let inFiles: Set<String>

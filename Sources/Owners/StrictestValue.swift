@@ -1,12 +1,13 @@
 // Chooses among the values that several nodes gave one field at once. No value may undo the guard of another. Pure.
 
 import PikoBase
+import PikoConfig
 import PikoJSON
 
 /// The rule for each kind of field. Lists of rules need none: the losers apply as `GuardList`s.
 package enum StrictestValue {
     /// An allow list that admits no client.
-    static let nobody = ["0.0.0.0/32"]
+    static let nobody = EmptyAllowLists.nobody
 
     /// `values`: the latest write first. Null stands for a removal.
     static func of(_ values: [JSONValue], at path: String) -> JSONValue {

@@ -1,5 +1,7 @@
 // Who a process is, as /proc tells (proc(5)).
 
+internal import Glibc
+
 /// Any process of this machine.
 package struct ProcessEntry {
     package let pid: Int32
@@ -26,4 +28,21 @@ package struct ProcessEntry {
         let text = (try? FileContents.read("/proc/\(pid)/cmdline", bytesMax: 65_536)) ?? []
         return text.split(separator: 0).map { String(decoding: $0, as: UTF8.self) }
     }
+
+    /// The variables that it started with. Nil if this user may not read them.
+    package var environment: [String: String]? {
+        guard let text = try? FileContents.read("/proc/\(pid)/environ", bytesMax: 4 << 20) else { return nil }
+        var variables: [String: String] = [:]
+        for entry in text.split(separator: 0) {
+            let name = entry.prefix { $0 != UInt8(ascii: "=") }
+            variables[String(decoding: name, as: UTF8.self)] = String(decoding: entry.dropFirst(name.count + 1), as: UTF8.self)
+        }
+        return variables
+    }
+
+    /// A link to its working directory.
+    package var workingFolder: String { "/proc/\(pid)/cwd" }
+
+    /// Makes that the working directory of the calling process. Returns false if this user may not.
+    package func enterWorkingFolder() -> Bool { unsafe chdir(workingFolder) == 0 }
 }

@@ -227,7 +227,7 @@ public struct ServerConfig: Configuration {
             Setting.group("reload", \.reload, Reload.settings),
             Setting.group("server", \.server, Process.settings),
         ],
-        derived: [TLSPassthrough.limitedSetting],
+        derived: [TLSPassthrough.limitedSetting, VisitorConfig.keptCookiesSetting],
         lists: [
             SettingList(
                 "upstream.tenants", \.upstream.tenants, new: { TenantConfig() }, TenantConfig.settings,
@@ -273,7 +273,10 @@ public struct ServerConfig: Configuration {
         }
     }
 
-    public mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) { try DomainDefaults(given).apply(to: &self) }
+    public mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) {
+        try DomainDefaults(given).apply(to: &self)
+        proxy.visitors.deriveDefaults(given)
+    }
 
     /// A missing key file disables only its tenant, until the file appears.
     public mutating func judgeFiles(isStrict: Bool) throws(ConfigError) {

@@ -52,13 +52,25 @@ import Testing
     }
 
     @Test(arguments: ["k$Tr0ng9fjq2", "'k${UNSET}'", "|-\n      k$Tr0ng"])
-    func aShortenedKeyIsRefusedButAServerStartsWithIt(key: String) throws {
+    func aKeyThatIsCutShortClosesItsPort(key: String) throws {
         let text = "upstream:\n  auth:\n    hmac_secret_key: \(key)\n"
         let message = refusal(ServerConfig.self, "server check \(Self.expand)", text)
         #expect(message.contains("$$") && !message.contains("Tr0ng"))
         let config = try load(ServerConfig.self, "server \(Self.expand)", text)
-        #expect(config.upstream.auth.hmacSecretKey == "k")
-        #expect(config.tolerated.map(\.closesPort) == [false])
+        #expect(config.upstream.auth.isClosed)
+        #expect(config.tolerated.map(\.closesPort) == [true])
+    }
+
+    @Test(arguments: [(31, false), (32, true)])
+    func aShortenedKeyStaysOnlyIfItIsLongEnough(length: Int, stays: Bool) throws {
+        let key = String(repeating: "k", count: length)
+        let text = """
+            upstream.auth: {hmac_secret_key: '\(key)$REST'}
+            admin.auth: {hmac_secret_key: a, extra_hmac_secret_keys: ['\(key)$REST']}
+            """
+        let config = try load(ServerConfig.self, "server \(Self.expand)", text)
+        #expect((config.upstream.auth.hmacSecretKey == key) == stays)
+        #expect(config.admin.auth.extraSecrets.contains(key) == stays)
     }
 
     @Test func anEscapedDollarHidesNoUnsetVariable() {

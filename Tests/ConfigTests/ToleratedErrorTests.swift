@@ -48,7 +48,7 @@ import Testing
     @Test(arguments: [
         "proxy:\n  auth: {hmac_secret_key: \"\", issuer: ''}\n", "proxy:\n  auth:\n    hmac_secret_key:  # ${MISSING}\n",
         "proxy:\n  auth:\n", "proxy:\n  auth:\n    hmac_secret_key: ${MISSING:}\n", "# ${MISSING}\n",
-        "proxy:\n  timeout: ${MISSING}\n  auth: {hmac_secret_key: $SET}\n", "proxy:\n  access: {allow: []}\n  advertise_addr: ${MISSING}\n",
+        "proxy:\n  timeout: ${MISSING}\n  auth: {hmac_secret_key: $SET}\n", "proxy:\n  access: {deny: []}\n  advertise_addr: ${MISSING}\n",
         "proxy:\n  access: {allow: [$LIST]}\n", "trusted_proxies: [none, ${MISSING}]\n",
         "proxy:\n  auth: {hmac_secret_key: '', jwks: {endpoint: ''}}\n",
     ])
@@ -100,10 +100,14 @@ import Testing
         let config = try start("proxy:\n  auth: {hmac_secret_key: \"${MISSING}\", rsa_public_key_file: key.pem}\n")
         #expect(config.proxy.auth.rsaPublicKeyFile == "key.pem")
         #expect(config.proxy.auth.hmacSecretKey == "")
-        // The key still closes the port, as it does where no issuer is asked for.
-        let loose = try start("proxy:\n  auth: {issuer: \"${MISSING}\", rsa_public_key_file: key.pem}\n")
-        #expect(loose.proxy.auth.rsaPublicKeyFile == "key.pem")
-        #expect(loose.tolerated.map(\.key) == ["proxy.auth.issuer"] && !loose.tolerated[0].closesPort)
+    }
+
+    @Test(arguments: ["audience", "issuer", "require_endpoints"])
+    func anEmptyCheckOfTokensClosesItsPort(key: String) throws {
+        let config = try start("proxy:\n  auth:\n    rsa_public_key_file: key.pem\n    \(key): ${MISSING}\n")
+        #expect(config.proxy.auth.isClosed && !config.upstream.auth.isEnabled)
+        #expect(config.tolerated.map(\.closesPort) == [true])
+        #expect(try start("proxy:\n  auth:\n    rsa_public_key_file: key.pem\n    \(key): ${MISSING:}\n").tolerated.isEmpty)
     }
 
     /// The log must not say that a port is closed that is open.

@@ -54,8 +54,9 @@ import Testing
     @Test(arguments: [
         ("a-*&token=required", "b&token=required", "a-*"),
         ("a-*&token=required", "*&token=required&timeout=1s", ""),
-        ("a-*&token=required", "a-1&timeout=1s a-*&token=required", "a-1"),
-        ("a-*&token=required", "*-x&timeout=1s a-*&token=required", "a-*"),
+        ("a-*&token=required", "a-1&timeout=1s a-*&token=required", ""),
+        ("a-1&timeout=1s a-*&token=required", "a-1&access.allow=::/0 a-*&token=required", "a-1"),
+        ("a-*&token=required", "*-x&access.allow=::/0 a-*&token=required", "a-*"),
         ("a-1&timeout=1s a-*&token=required", "a-1&timeout=2s b-*&timeout=1s a-*&token=required", ""),
         ("a&token=required", "*/a&token=required", "a"),
         ("a&access.allow=10.0.0.1", "a&access.allow=10.0.0.1&access.allow=10.0.0.2", "a"),

@@ -46,8 +46,8 @@ import Testing
         ("proxy.ports.0.access.deny", "proxy.ports: [{\(port), access: {deny: [10.0.0.1]}}]", "proxy.ports: [{\(port)}]"),
         ("proxy.ports.0.tls.client_cas", "proxy.ports: [{\(port), tls: {\(tls), client_cas: a}}]", "proxy.ports: [{\(port)}]"),
         (
-            "proxy.ports.0.tenants", "proxy.ports: [{bind_addr: ':9000', route: sni, tenants: public}]",
-            "proxy.ports: [{bind_addr: ':9000', route: sni}]"
+            "proxy.ports.0.tenants", "proxy.ports: [{bind_addr: ':9000', route: sni}]",
+            "proxy.ports: [{bind_addr: ':9000', route: sni, tenants: all}]"
         ),
         ("upstream.auth", "upstream.auth: {\(secret)}", "{}"),
         ("upstream.tenants", "upstream.tenants: [{id: a, auth: {\(secret)}}]", "{}"),

@@ -54,11 +54,11 @@ def test_explain_and_the_reports_agree_with_visitors_on_every_kind_of_way(world)
     world.grant_and_claim(0, "shop.test", 0, False)
     world.check()
     assert {door.address.split(":")[0] for door in world.entered} >= {"https", "tcp", "tls", "udp"}
-    wait_until(lambda: "anyone reaches acme/x-tls" in str(world.node.status("problems")), PATIENCE)
     assert f":{world.site.ports[0]} is public" in told(world, "explain", "ada-db")
     assert "Endpoint:  ada-db, by claim" in told(world, "explain", world.site.ports[0])
     assert "piko explain ada-db" in told(world, "explain", f"ada-db.{DOMAIN}")
     for change in (
+        lambda: world.choose_tenants_of_sni_port("all"),
         lambda: world.choose_tenants_of_sni_port("public"),
         lambda: world.switch_public(0, "PATCH"),
         lambda: world.set_rule("*-login", ways.FLAGS[0], False, False),

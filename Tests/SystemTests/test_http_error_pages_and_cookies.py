@@ -50,8 +50,10 @@ def test_a_missing_page_is_named(tmp_path, transport):
     assert done.returncode == 1 and "proxy.error_page_file" in done.stderr and "no.html" in done.stderr
 
 
-@pytest.mark.parametrize("drops", [False, True])
-def test_a_cookie_for_other_tenants(clusters, real_agent, service, folder, drops):  # noqa: F811
+@pytest.mark.parametrize("setting", [False, True, None])
+def test_a_cookie_for_other_tenants(clusters, real_agent, service, folder, setting):  # noqa: F811
+    drops = setting is not False
+    flags = [] if setting is None else [f"--proxy.drop-shared-cookies={setting}"]
     cookies = ["own=1; Domain=acme.example.com", "planted=1; Domain=.Example.com", "plain=1"]
 
     async def serve(stream):
@@ -61,7 +63,7 @@ def test_a_cookie_for_other_tenants(clusters, real_agent, service, folder, drops
             await stream.write(response(500, headers=[*fields, ("x-piko-cause", "service_disconnected")]) if fails else response(headers=fields))
     for tenant in ("acme", "beta"):
         folder.write(tenant, f"domains: [{tenant}.example.com]")
-    nodes = clusters.start(2, arguments=["--upstream.tenants-dir", folder.path, f"--proxy.drop-shared-cookies={drops}"])
+    nodes = clusters.start(2, arguments=["--upstream.tenants-dir", folder.path, *flags])
     join_as_acme(real_agent, nodes[0], service(serve))
     wait_until(lambda: request(nodes[1].proxy, host="web.acme.example.com").status == 200, 10 * SLOW, "the route")
     for node in nodes:

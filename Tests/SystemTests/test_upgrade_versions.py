@@ -93,7 +93,7 @@ def test_a_failed_upgrade_falls_back(new_node, real_agent, service, endpoint, ho
 @every_release
 def test_a_reload_with_new_keys_leaves_old_workers_alive(new_node, real_agent, service, endpoint, earlier, monkeypatch):
     monkeypatch.setattr(programs, "BIN", earlier)
-    node = new_node(config="")
+    node = new_node(config="{}")
     monkeypatch.setattr(programs, "BIN", BIN)
     real_agent(node.upstream, "tcp", endpoint, service(agents.echo).port)
     with http1.Connection(node.proxy) as stream:

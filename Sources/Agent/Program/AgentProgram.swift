@@ -70,6 +70,10 @@ final class AgentProgram {
         serviceSettings = settings
         let credentials: AgentCredentials
         (reading, credentials) = try Self.firstReading(source, environment)
+        // The old process serves that listener, and this one would close it.
+        if inheritance != nil, let mistake = reading.configuration.tolerated.first(where: \.isEmptyAllowList) {
+            throw ProgramError("\(ConfigError(mistake.message))")
+        }
         let config = reading.configuration.value
         firstConfig = config
         let output: AgentOutput = LiveScreen.output(for: config, command: source.invocation.command)
@@ -388,9 +392,6 @@ final class AgentProgram {
             $0.field("listeners_changed", plan.replacedCount)
             $0.field("listeners_added", plan.addedCount)
             $0.field("listeners_removed", plan.removed.count)
-        }
-        for endpoint in ListenerGuards.emptiedAllowLists(from: before.listeners, to: config.listeners) {
-            context.logger.warn(.main, "an allow list is now empty, so it lets everyone in") { $0.field("endpoint-id", endpoint) }
         }
         if !fixedByFlags.isEmpty {
             context.logger.warn(.main, "ignored changes to settings that flags override") { $0.field("keys", fixedByFlags) }

@@ -19,17 +19,6 @@ struct ListenerGuards: Equatable {
         ]
     }
 
-    /// The endpoints that have lost their whole list of addresses or of people.
-    static func emptiedAllowLists(from old: [ListenerConfig], to new: [ListenerConfig]) -> [String] {
-        let formers = Dictionary(old.map { ($0.endpointID, $0.rules) }) { first, _ in first }
-        let opened = new.filter { listener in
-            guard let former = formers[listener.endpointID] else { return false }
-            if listener.rules.addresses.isEmpty, !former.addresses.isEmpty { return true }
-            return listener.rules.people.isEmpty && !former.people.isEmpty
-        }
-        return opened.map(\.endpointID)
-    }
-
     /// Whether they may refuse a visitor whom the earlier ones admitted.
     func areStricter(than earlier: ListenerGuards) -> Bool {
         zip(admitted, earlier.admitted).contains { now, before in now.map { before?.isSubset(of: $0) != true } ?? false }

@@ -35,7 +35,20 @@ enum ApplyCommand {
 
     /// Returns the exit status.
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
-        var request = try ConfigurationFile.reporting { () throws(ConfigError) in try readPatch(invocation) }
+        let file = try ConfigurationFile.reporting { () throws(ConfigError) in
+            try FileArgument.read(invocation.arguments[0], bytesMax: ConfigFile.bytesMax)
+        }
+        let request = try ConfigurationFile.reporting { () throws(ConfigError) in try patch(in: file, invocation) }
+        do throws(CommandFailure) {
+            return try send(request, invocation)
+        } catch {
+            let variables = invocation.expandsEnvironment ? ProgramEnvironment.variables : nil
+            throw file.placing(error.message, environment: variables).map { CommandFailure($0) } ?? error
+        }
+    }
+
+    private static func send(_ patch: ApplyRequest, _ invocation: Invocation) throws(CommandFailure) -> Int32 {
+        var request = patch
         let local = request.local ?? []
         func print(_ lines: [String], _ answer: ApplyAnswer) -> Bool {
             defer { for warning in answer.warnings { Output.complain("warning: \(VisibleText.escaping(warning))\n") } }
@@ -112,9 +125,8 @@ enum ApplyCommand {
         }
     }
 
-    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> ApplyRequest {
+    private static func patch(in file: ConfigFile, _ invocation: Invocation) throws(ConfigError) -> ApplyRequest {
         let environment = ProgramEnvironment.variables
-        let file = try FileArgument.read(invocation.arguments[0], bytesMax: ConfigFile.bytesMax)
         var bare = invocation
         bare.flags.removeAll { ["server.control-socket", "dry-run", "yes", ChangeOutput.flag.name].contains($0.name) }
         let expanded = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file.normalised, environment: environment) : file

@@ -1,5 +1,5 @@
 // Decides where `piko server check` and `diagnose` run. Without settings of their own, or with just the file of a running server, they mean
-// that server, and it runs them as its child.
+// that server, and it runs them as its child. If it has another version, this program does the check with that server's flags.
 
 internal import PikoBase
 internal import PikoConfig
@@ -44,7 +44,8 @@ enum CheckDelegation {
                 return .init(output: text, status: status)
             }
             let note = request != nil ? "Checked by the running server, with its flags and as its user." : warning.map { "Warning: \($0)" }
-            return .init(output: try ServerCheck.run(invocation) + (note.map { "# \($0)\n" } ?? ""))
+            let text = try ServerCheck.run(invocation, environment: ProgramEnvironment.variables)
+            return .init(output: text + (note.map { "# \($0)\n" } ?? ""))
         } catch {
             return .init(complaint: error.message + (request == nil ? "\n" : "\nChecked by the running server, as its user.\n"), status: 1)
         }
@@ -61,10 +62,11 @@ enum CheckDelegation {
             if FileAccess.isMissing(path) { return nil }
             throw CommandFailure("no answer at \(path); run this as root")
         }
+        let isSameVersion = info.text("version") == BuildInfo.version
+        if kind == .check, !isSameVersion { return try checkForUpgrade(info, path: invocation.configPath) }
         var request = SelfCheck(kind)
         if let path = invocation.configPath {
-            // Before an upgrade, the user wants the new program's opinion of the file.
-            guard info.text("version") == BuildInfo.version else { return nil }
+            guard isSameVersion else { return nil }
             request.configPath = ProgramEnvironment.realPath(path) ?? path
         }
         (request.isJSON, request.isClockSynchronised) = (format == "json", SystemClock.isSynchronised)
@@ -72,6 +74,28 @@ enum CheckDelegation {
         let answer = try ControlCommand.answer(SelfCheck.command, config, request.json.allMembers, within: SelfCheck.timeMax + .seconds(5))
         guard let outcome = SelfCheck.Outcome(answer) else { throw CommandFailure("its answer has no result") }
         return outcome
+    }
+
+    /// Before an upgrade, the user wants the new program's opinion. Nil if `path` is not the server's file.
+    private static func checkForUpgrade(_ info: JSONValue, path: String?) throws(CommandFailure) -> SelfCheck.Outcome? {
+        let version = VisibleText.escaping(info.text("version"))
+        guard let server = Int32(exactly: info.number("pid")).flatMap(ServerLaunch.init(pid:)) else {
+            throw CommandFailure("it runs version \(version), and its process is not visible here; give this command its flags")
+        }
+        if let path, !server.reads(path) { return nil }
+        guard FileContents.isFileOrNothing(server.check.configPath ?? "") else {
+            throw CommandFailure("its --config.path is no regular file, so it can't be read again")
+        }
+        var note = "Checked by version \(BuildInfo.version), with the flags of the running server (\(version))."
+        if !server.enterFolder() || server.environment == nil {
+            note += " Its variables and working directory are hidden from this user, so yours were used."
+        }
+        do throws(CommandFailure) {
+            let text = try ServerCheck.run(server.check, environment: server.environment ?? ProgramEnvironment.variables)
+            return .init(output: "\(text)# \(note)\n")
+        } catch {
+            return .init(complaint: "\(error.message)\n\(note)\n", status: 1)
+        }
     }
 
     /// The server hangs up when it has the whole line.

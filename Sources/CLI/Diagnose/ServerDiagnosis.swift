@@ -35,7 +35,7 @@ struct ServerDiagnosis {
         var report = Diagnosis()
         do throws(CommandFailure) {
             let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
-            let whole = try ServerCheck.readTenants(config, invocation.expandsEnvironment ? ProgramEnvironment.variables : nil)
+            let whole = try ServerCheck.readTenants(config, ProgramEnvironment.variables, expands: invocation.expandsEnvironment)
             var diagnosis = ServerDiagnosis(config: config)
             let source = CheckDelegation.request == nil ? "valid" : "the running server's, valid"
             diagnosis.report.add("configuration", warning == nil ? .ok : .warn, warning ?? "\(source) (piko server check prints it)")

@@ -166,7 +166,10 @@ enum TenantCommands {
         guard case .map = root.content else {
             throw CommandFailure("piko: \(file.name): has no keys; write {} for a tenant without settings")
         }
-        if let mistake = MissingDash.mistakes(in: root, fileName: file.name).first { throw CommandFailure("piko: \(mistake.message)") }
+        let emptyLists = EmptyAllowLists.mistakes(in: root, fileName: file.name, nullRemoves: true)
+        if let mistake = (MissingDash.mistakes(in: root, fileName: file.name) + emptyLists).first {
+            throw CommandFailure("piko: \(mistake.message)")
+        }
         return json(root)
     }
 

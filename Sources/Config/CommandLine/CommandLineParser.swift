@@ -33,7 +33,7 @@ public struct Invocation: Equatable, Sendable {
     }
 
     /// Whether mistakes that programs of earlier versions started with are no reason not to start.
-    var tolerates: Bool {
+    package var tolerates: Bool {
         switch command {
         case .serverRun, .agentStart, .agentHTTP, .agentTCP, .forwardStart, .forwardTCP: !isStrict
         default: false

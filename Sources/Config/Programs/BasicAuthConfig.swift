@@ -110,10 +110,25 @@ extension AgentConfig {
 
     /// A password or rule from an unset variable is never tolerated: `validate` refuses it.
     public mutating func tolerate(_ errors: [ToleratedError]) {
+        closeListeners(withEmptyLists: errors.filter(\.isEmptyAllowList))
         listeners = SharedEndpoints.closed(listeners)
-        for error in errors where error.isEmptyGuard {
+        for error in errors where error.isEmptyGuard && !error.isEmptyAllowList {
             let isPassword: Bool = error.key.split(separator: ".").last?.hasPrefix("basic_auth") == true
             if isPassword || ListenerRules.isGuard(error.key) { emptyPasswordMessage = error.message }
+        }
+    }
+
+    /// Only an HTTP listener can refuse its visitors, so any other is left out.
+    private mutating func closeListeners(withEmptyLists errors: [ToleratedError]) {
+        guard let first = errors.first else { return }
+        for index in listeners.indices.reversed() where errors.contains(where: { $0.concerns("listeners.\(index)") }) {
+            if listeners[index].protocol == .http {
+                listeners[index].rules.addresses = EmptyAllowLists.nobody
+            } else if listeners.count > 1 {
+                listeners.remove(at: index)
+            } else {
+                emptyPasswordMessage = first.message
+            }
         }
     }
 }

@@ -96,7 +96,10 @@ extension Configuration {
     ) throws(ConfigError) -> FileFindings {
         guard let file = file?.normalised else { return FileFindings() }
         let text = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file, environment: environment) : file
-        return try apply(text, home: HomeFolder(environment), keepsPlaceholders: keepsPlaceholders)
+        let isPatch = invocation.command == .serverApply
+        var findings = try apply(text, home: HomeFolder(environment), keepsPlaceholders: keepsPlaceholders, nullRemoves: isPatch)
+        findings.tolerated += findings.emptyAllowLists
+        return findings
     }
 }
 

@@ -110,6 +110,8 @@ struct FileFindings {
     var name = ""
     /// Mistakes that a start goes on with.
     var tolerated: [ToleratedError] = []
+    /// Mistakes too, unless Piko has stored the file.
+    var emptyAllowLists: [ToleratedError] = []
     /// Where each key stands.
     var places: [String: TextPosition] = [:]
 
@@ -229,7 +231,9 @@ extension Configuration {
     }
 
     /// Takes the values of a file, which must be a map or empty. Returns what else is known of them.
-    mutating func apply(_ file: ConfigFile, home: HomeFolder, keepsPlaceholders: Bool = false) throws(ConfigError) -> FileFindings {
+    mutating func apply(
+        _ file: ConfigFile, home: HomeFolder, keepsPlaceholders: Bool = false, nullRemoves: Bool = false
+    ) throws(ConfigError) -> FileFindings {
         let root: YAMLNode
         do throws(YAMLError) {
             root = try YAML.read(file.bytes.span, variables: file.variables, limits: file.limits)
@@ -240,7 +244,8 @@ extension Configuration {
         decoder.keepsPlaceholders = keepsPlaceholders
         try decoder.decode(root, into: &self)
         let tolerated = decoder.tolerated + MissingDash.mistakes(in: root, fileName: file.name)
-        return FileFindings(name: file.name, tolerated: tolerated, places: decoder.places)
+        let emptyLists = EmptyAllowLists.mistakes(in: root, fileName: file.name, nullRemoves: nullRemoves)
+        return FileFindings(name: file.name, tolerated: tolerated, emptyAllowLists: emptyLists, places: decoder.places)
     }
 
     /// Takes the values of those flags that `settings` knows; a flag that is given again wins over itself, and a list's

@@ -11,6 +11,8 @@ public struct ToleratedError: Equatable, Sendable {
     public var message: String
     /// Whether the key decides who may do something, and came out empty.
     public var isEmptyGuard: Bool
+    /// Whether the file has an allow list without entries (`EmptyAllowLists`).
+    public var isEmptyAllowList = false
     /// Whether a port was closed to everybody for it.
     public var closesPort = false
     /// The tenant that is disabled because of it, or empty.

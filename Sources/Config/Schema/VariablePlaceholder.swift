@@ -69,13 +69,11 @@ enum Placeholder {
         _ text: String, _ setting: Setting<Root>, in root: inout Root, as mistake: ConfigError, isKept: Bool
     ) throws(ConfigError) -> ToleratedError {
         let admitsHolder = setting.traits.contains(.admitsHolder)
-        let isEmptyGuard = self != .shortened && setting.isSecret && setting.isGuard && !admitsHolder
+        // Tokens and other nodes may rely on a shortened key, so it stays if nobody could guess it.
+        let isKnown = self != .shortened || setting.traits.contains(.password) || text.utf8.count < SecretFile.keyBytesMin
+        let isEmptyGuard = isKnown && setting.isSecret && setting.isGuard && !admitsHolder
         do throws(SettingError) {
-            if self == .shortened {
-                // Tokens and other nodes may rely on a shortened key. Visitors were told the whole password.
-                try setting.assign(&root, text)
-                if setting.traits.contains(.password) { try setting.assign(&root, Self.unknownSecret()) }
-            } else if !admitsHolder, !isEmptyGuard {
+            if !isKnown || !admitsHolder && !isEmptyGuard {
                 try setting.assign(&root, text)
             } else if isKept {
                 try setting.restore(&root, self == .shellDefault ? "${\(text)}" : text)

@@ -5,6 +5,8 @@ import PikoBase
 /// A file with one secret or key in it.
 public enum SecretFile {
     package static let bytesMax = 65_536
+    /// RFC 7518 section 3.2: a key for HS256 has at least as many bytes as the digest.
+    package static let keyBytesMin = 32
     package static let zeroedText = "holds only zeros, so it is damaged; restore it from another machine or a backup"
 
     /// A crash or a failing disk leaves such a file. To HMAC, it is the empty key.

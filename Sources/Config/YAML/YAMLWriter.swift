@@ -120,6 +120,7 @@ extension Configuration {
         let start = TextPosition(line: 1, column: 1)
         var names: [String] = []
         for setting in settings where setting.path.hasPrefix(prefix) {
+            if EmptyAllowLists.isAllowList(setting.path), setting.texts(root).isEmpty { continue }
             let name = String(setting.path.dropFirst(prefix.count).prefix { $0 != "." })
             if !names.contains(name) { names.append(name) }
         }

@@ -20,31 +20,58 @@ extension ServerConfig {
         let isProxyClosed = isForNobody("proxy", proxy.tls)
         let isUpstreamClosed = isForNobody("upstream", upstreamTLS)
         if isProxyClosed { (proxy.visitors.isHTTPPublic, proxy.passthrough) = (false, .off) }
-        proxy.auth.close("proxy.auth", isProxyClosed, isEmpty)
-        upstream.auth.close("upstream.auth", isUpstreamClosed, isEmpty)
-        if !fleet.isEnabled { upstream.auth.close("fleet", false, isEmpty) }
-        admin.auth.close("admin.auth", isForNobody("admin", admin.tls), isEmpty)
+        proxy.auth.close("proxy.auth", isProxyClosed, guards)
+        upstream.auth.close("upstream.auth", isUpstreamClosed, guards)
+        if !fleet.isEnabled { upstream.auth.close("fleet", false, guards) }
+        admin.auth.close("admin.auth", isForNobody("admin", admin.tls), guards)
+        closeAllowLists(Set(guards.filter(\.isEmptyAllowList).map(\.key)))
         for index in proxy.ports.indices { proxy.ports[index].closeIfUnguarded("proxy.ports.\(index)", isEmpty) }
-        // A domain would have guarded every port.
-        let lacksDomain = isEmpty("server.domain")
-        if lacksDomain, !proxy.auth.isEnabled { (proxy.auth, proxy.passthrough) = (.closed, .off) }
-        if lacksDomain, !admin.auth.isEnabled, !admin.bindAddress.isLoopback { admin.auth = .closed }
+        if isEmpty("server.domain") { closePortsWithoutKeys() }
         let lacksTenants = isEmpty("upstream.tenants") || isEmpty("upstream.tenants_dir") && upstream.tenantsFolder.isEmpty
-        let lacksAgentKeys = lacksTenants && upstream.tenants.isEmpty || lacksDomain
-        if lacksAgentKeys, !upstream.auth.isEnabled { upstream.auth = .closed }
+        if lacksTenants, upstream.tenants.isEmpty, !upstream.auth.isEnabled { upstream.auth = .closed }
         for index in upstream.tenants.indices {
             let path = "upstream.tenants.\(index)"
-            upstream.tenants[index].auth.close("\(path).auth", isUpstreamClosed || isEmpty("\(path).access"), isEmpty)
-            upstream.tenants[index].proxyAuth.close("\(path).proxy_auth", isProxyClosed || isEmpty("\(path).proxy_access"), isEmpty)
+            upstream.tenants[index].auth.close("\(path).auth", isUpstreamClosed || isEmpty("\(path).access"), guards)
+            upstream.tenants[index].proxyAuth.close("\(path).proxy_auth", isProxyClosed || isEmpty("\(path).proxy_access"), guards)
         }
-        if trustedProxies.texts.isEmpty, isEmpty("trusted_proxies") || lacksDomain { trustedProxies = .trustingNobody }
-        let gossip = cluster.gossip
-        if isEmpty("cluster.gossip.secret_keys") || isEmpty("cluster.gossip.secret_key_files") || lacksDomain, gossip.secretKeys.isEmpty,
-            gossip.secretKeyFiles.isEmpty
-        {
-            // Nobody is believed, and the node serves alone.
-            cluster.gossip.secretKeys = [Self.secretOfNobody()]
-            cluster.abortsIfJoinFails = false
+        if trustedProxies.texts.isEmpty, isEmpty("trusted_proxies") { trustedProxies = .trustingNobody }
+        if isEmpty("cluster.gossip.secret_keys") || isEmpty("cluster.gossip.secret_key_files") { closeGossipWithoutKey() }
+    }
+
+    /// For a start whose settings have lost the domain that the state folder remembers.
+    package mutating func tolerateLostDomain(_ message: String) {
+        var error = ToleratedError("server.domain", message, isEmptyGuard: true)
+        let before = self
+        closePortsWithoutKeys()
+        error.closesPort = self != before
+        tolerated.append(error)
+    }
+
+    /// A domain would have guarded every port.
+    private mutating func closePortsWithoutKeys() {
+        if !proxy.auth.isEnabled { (proxy.auth, proxy.passthrough) = (.closed, .off) }
+        if !upstream.auth.isEnabled { upstream.auth = .closed }
+        if !admin.auth.isEnabled, !admin.bindAddress.isLoopback { admin.auth = .closed }
+        if trustedProxies.texts.isEmpty { trustedProxies = .trustingNobody }
+        closeGossipWithoutKey()
+    }
+
+    /// Nobody is believed, and the node serves alone.
+    private mutating func closeGossipWithoutKey() {
+        guard cluster.gossip.secretKeys.isEmpty, cluster.gossip.secretKeyFiles.isEmpty else { return }
+        cluster.gossip.secretKeys = [Self.secretOfNobody()]
+        cluster.abortsIfJoinFails = false
+    }
+
+    /// A closed token key is not enough here: logins, admin keys and other tenants' keys would still admit every address.
+    private mutating func closeAllowLists(_ keys: Set<String>) {
+        let nobody = EmptyAllowLists.nobody
+        if keys.contains("proxy.access.allow") { proxy.entrance.allow = nobody }
+        if keys.contains("upstream.access.allow") { upstream.entrance.allow = nobody }
+        if keys.contains("admin.access.allow") { admin.entrance.allow = nobody }
+        for index in upstream.tenants.indices {
+            if keys.contains("upstream.tenants.\(index).access.allow") { upstream.tenants[index].access.allow = nobody }
+            if keys.contains("upstream.tenants.\(index).proxy_access.allow") { upstream.tenants[index].proxyAccess.allow = nobody }
         }
     }
 
@@ -79,8 +106,11 @@ extension AuthConfig {
         return auth
     }
 
-    /// Closes the port when it is for nobody, or when no key is left that it could ask for.
-    fileprivate mutating func close(_ path: String, _ isForNobody: Bool, _ isEmpty: (String) -> Bool) {
-        if isForNobody || (!isEnabled && isEmpty(path)) { self = .closed }
+    /// Closes the port when it is for nobody, when no key is left that it could ask for, or when it would admit other applications' tokens.
+    fileprivate mutating func close(_ path: String, _ isForNobody: Bool, _ emptyGuards: [ToleratedError]) {
+        let checks = ["audience", "issuer", "require_endpoints"].map { "\(path).\($0)" }
+        let lacksCheck = emptyGuards.contains { checks.contains($0.key) }
+        let lacksKey = !isEnabled && emptyGuards.contains { $0.concerns(path) }
+        if isForNobody || lacksKey || lacksCheck { self = .closed }
     }
 }

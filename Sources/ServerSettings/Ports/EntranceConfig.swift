@@ -28,7 +28,7 @@ extension ServerConfig.Entrance {
             "access.allow", list: \.allow, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
             """
             Allow only these addresses or CIDR blocks (10.0.0.0/8, 2001:db8::/32) to connect to this port. Other connections are \
-            closed unread. An empty list allows all.
+            closed unread. Without the key, all are allowed. An empty list is an error.
             """),
         Setting(
             "access.deny", list: \.deny, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,

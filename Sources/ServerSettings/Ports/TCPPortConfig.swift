@@ -39,7 +39,7 @@ public enum PortRoute: String, SettingWord {
 
 /// The tenants to which an SNI port passes TLS through.
 public enum PortTenants: String, SettingValue {
-    /// Means all, and lists a problem once the port exposes a private tenant.
+    /// Means public.
     case unset = ""
     case `public`, all
 
@@ -72,8 +72,11 @@ public struct TCPPortConfig: Equatable, Sendable {
 
     public init() {}
 
+    /// Whether it is an SNI port that does not say whose endpoints it reaches.
+    package var lacksTenants: Bool { route == .sni && tenants == .unset }
+
     /// Whether the port may lead to the tenant's endpoints.
-    package func admits(_ tenant: TenantAccess) -> Bool { tenants != .public || tenant.isPublic }
+    package func admits(_ tenant: TenantAccess) -> Bool { route != .sni || tenants == .all || tenant.isPublic }
 
     static let list = SettingList<ServerConfig>(
         "proxy.ports", \.proxy.ports, new: { TCPPortConfig() }, settings,
@@ -93,8 +96,8 @@ public struct TCPPortConfig: Equatable, Sendable {
         Setting(
             "tenants", \.tenants,
             """
-            With route: sni, the tenants whose TLS endpoints anyone reaches here. public leaves out those whose clients need a token. \
-            Unset means all, and lists a problem once the port exposes such a tenant.
+            With route: sni, the tenants whose TLS endpoints anyone reaches here. Defaults to public, which leaves out those \
+            whose clients need a token.
             """),
         Setting(
             "protocol", \.protocol,

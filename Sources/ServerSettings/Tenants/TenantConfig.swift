@@ -77,7 +77,7 @@ public struct TenantConfig: Equatable, Sendable {
             [
                 Setting(
                     "allow", list: \.allow, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
-                    "Allow the tenant's \(who) to connect only from these addresses. An empty list allows all."),
+                    "Allow the tenant's \(who) to connect only from these addresses. An empty list is an error."),
                 Setting(
                     "deny", list: \.deny, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
                     "Reject the tenant's \(who) if they connect from these addresses."),

@@ -55,7 +55,8 @@ public enum TenantFile {
         if tenant.id != id { throw ConfigError("\(path): id: is \"\(tenant.id)\", but the file's name is \"\(id)\"") }
         try tenant.auth.readFiles("\(path): auth", read)
         try tenant.proxyAuth.readFiles("\(path): proxy_auth", read)
-        return (tenant, MissingDash.mistakes(in: root, fileName: path).first)
+        let mistakes = EmptyAllowLists.mistakes(in: root, fileName: path) + MissingDash.mistakes(in: root, fileName: path)
+        return (tenant, mistakes.first)
     }
 
     /// The tenant that the keys describe. Reads no key files.

@@ -4,8 +4,7 @@ import PikoConfig
 
 /// Judges secrets.
 public enum SecretStrength {
-    /// RFC 7518 section 3.2: a key for HS256 has at least as many bytes as the digest.
-    public static let bytesMin = 32
+    public static let bytesMin = SecretFile.keyBytesMin
     /// 32 random characters have about 20 different ones, and hardly ever fewer than this.
     private static let differentMin = 8
 

@@ -34,7 +34,7 @@ public struct GuardList: Equatable, Sendable {
     public private(set) var options: Set<Option>
     /// Set if the list is a tenant's own.
     public let tenant: String?
-    /// Entries that guard nothing stay, because they are exceptions to later ones.
+    /// Entries that guard nothing stay, because a later guard then only restricts their endpoints.
     public private(set) var entries: [EndpointRule]
     /// What a rule of `piko rules` sets beside its guards. It is no part of the entry, so nodes need not agree on it.
     public private(set) var affinity: AffinityChoice?

@@ -8,9 +8,11 @@ public enum LostGuards {
     /// The patterns whose guard is removed, loosened, or gets a new exception.
     public static func patterns(from old: [EndpointRule], to new: [EndpointRule]) -> [String] {
         if old == new { return [] }
-        let entries = new.map { (rule: $0, pattern: EndpointPattern($0.match)) }
+        // An entry without a guard is no exception.
+        let old = old.filter(\.isGuard)
+        let entries = new.filter(\.isGuard).map { (rule: $0, pattern: EndpointPattern($0.match)) }
         var lost: Set<String> = []
-        for (index, former) in old.enumerated() where former.isGuard {
+        for (index, former) in old.enumerated() {
             let guarded = EndpointPattern(former.match)
             let last = entries.firstIndex { $0.pattern.covers(guarded) && (guarded.namesTenant || !$0.pattern.namesTenant) }
             guard let last, keeps(entries[last].rule, former) else {
@@ -25,7 +27,7 @@ public enum LostGuards {
         return lost.sorted()
     }
 
-    /// The entries that spare their endpoints the guard of a later entry.
+    /// The entries that spare their endpoints the guard of a later entry, at least on a node of version 0.11.0.
     static func exemptions(in rules: [EndpointRule]) -> [EndpointRule] {
         let patterns = rules.map { EndpointPattern($0.match) }
         let guards = rules.indices.filter { rules[$0].isGuard }
@@ -56,7 +58,7 @@ public enum LostGuards {
             let isLoosened = old.contains { former in
                 guard former.isUDP == port.isUDP, former.address.numbers.overlaps(port.address.numbers) else { return false }
                 if !former.tls.clientAuthorities.isEmpty, port.tls.clientAuthorities.isEmpty { return true }
-                if former.tenants == .public, port.route == .sni, port.tenants != .public { return true }
+                if former.route == .sni, former.tenants != .all, port.tenants == .all { return true }
                 return !keeps(.init(port.entrance), .init(former.entrance))
             }
             return isLoosened ? "\(port.endpointID.isEmpty ? "*" : port.endpointID) (port \(port.address.numbers.lowerBound))" : nil

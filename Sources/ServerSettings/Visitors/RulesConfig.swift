@@ -103,9 +103,9 @@ public struct RulesConfig: Equatable, Sendable {
         EndpointRule.setting(
             \.endpoints,
             """
-            Rules for endpoints (docs/visitors.md); the first entry that matches applies. In a file, each has match and any of login, \
-            forward_auth, access, token, max_body_bytes, max_request_rate, timeout, request_headers and response_headers. As a flag, \
-            write match=NAME&KEY=VALUE.
+            Rules for endpoints (docs/visitors.md); the first entry that matches applies, and it must repeat a later guard. In a file, \
+            each has match and any of login, forward_auth, access, token, max_body_bytes, max_request_rate, timeout, request_headers and \
+            response_headers. As a flag, write match=NAME&KEY=VALUE.
             """),
     ]
 

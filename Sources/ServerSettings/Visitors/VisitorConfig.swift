@@ -14,6 +14,8 @@ public struct VisitorConfig: Equatable, Sendable {
     public var sameSite = SameSiteChoice.lax
     /// Whether a tenant's cookie is removed if other tenants would receive it.
     public var dropsSharedCookies = false
+    /// Whether the operator has turned that off. Otherwise it applies at least to tenants with domains.
+    fileprivate var keepsSharedCookies = false
     /// An HTML template. Empty: the built-in page.
     public var errorPage = ""
     public var errorPageFile = ""
@@ -23,6 +25,20 @@ public struct VisitorConfig: Equatable, Sendable {
     public var isHTTPPublic = false
 
     public init() {}
+
+    /// Whether an owner's cookie is removed if other owners would receive it. `tenant`: nil for a user or the operator.
+    package func dropsSharedCookies(of tenant: TenantAccess?) -> Bool {
+        if dropsSharedCookies { return true }
+        return !keepsSharedCookies && tenant?.domains.isEmpty == false
+    }
+
+    mutating func deriveDefaults(_ given: GivenSettings) {
+        // Otherwise an HTTP request would reach a TCP endpoint without the token that it demands.
+        if isHTTPPublic, !given.has("proxy.refuse_http_to_tcp") { refusesOtherKinds = true }
+        keepsSharedCookies = given.has("proxy.drop_shared_cookies") && !dropsSharedCookies
+    }
+
+    static let keptCookiesSetting = Setting<ServerConfig>("derived.keeps_shared_cookies", \.proxy.visitors.keepsSharedCookies, "")
 
     static let settings: [Setting<VisitorConfig>] = [
         Setting(
@@ -37,8 +53,8 @@ public struct VisitorConfig: Equatable, Sendable {
         Setting(
             "drop_shared_cookies", \.dropsSharedCookies,
             """
-            Remove a cookie that a tenant's service sets for a domain that other tenants share. If false, the server only counts \
-            it and logs a warning. Without tenants, this removes cookies for the domain of public_url.
+            Remove a cookie that a tenant's service sets for a domain that other tenants share. Unless you write false, this \
+            always applies to tenants with domains. Without tenants, this removes cookies for the domain of public_url.
             """),
         Setting(
             "error_page", \.errorPage, placeholder: "HTML",
@@ -51,7 +67,10 @@ public struct VisitorConfig: Equatable, Sendable {
             "A file of up to 64 KiB that contains proxy.error_page."),
         Setting(
             "refuse_http_to_tcp", \.refusesOtherKinds,
-            "Refuse HTTP requests with 403 if the endpoint's agents announce a tcp or tls listener. piko connect still works."),
+            """
+            Refuse HTTP requests with 403 if the endpoint's agents announce a tcp or tls listener. piko connect still works. \
+            proxy.public_http turns this on, unless you write false.
+            """),
         Setting(
             "public_http", \.isHTTPPublic,
             "Let HTTP requests through without a token. proxy.auth then applies only to piko connect and to tenants' endpoints."),

@@ -29,7 +29,6 @@ struct TenantOperations: OperationSource {
         var changes: [RecordChange] = []
         /// All tenants after the change.
         var result: TenantSet
-        var warnings: [ConfigWarning] = []
     }
 
     var operations: [Operation] {
@@ -243,7 +242,7 @@ struct TenantOperations: OperationSource {
         let former = isNew ? file : try? old.config()
         try owners.check(config, replacing: former, among: plan.result.owners)
         if config.endpoints.setAffinity, former?.endpoints.setAffinity != true { try records.roster.require(.affinity, for: "endpoints") }
-        if let former { plan.warnings = EmptiedAllowLists.warnings(from: former, to: config) }
+        try Self.refuseOpenings(tenant, config, after: old, formerRules: former?.endpoints ?? [])
         if isNew {
             plan.changes = [tenant.copy] + TenantSuccession.arrival(of: config, in: records.map)
         } else {
@@ -252,6 +251,19 @@ struct TenantOperations: OperationSource {
             plan.changes = tenant.changes(since: old, naming: { patch?[$0] != nil }, yieldsToOlderNodes: isMixed)
         }
         return plan
+    }
+
+    /// Refuses a change that looks like a guard, but is none on some version. What is already stored may stay.
+    private static func refuseOpenings(_ tenant: StoredTenant, _ config: TenantConfig, after old: StoredTenant, formerRules: [EndpointRule])
+        throws(Refusal)
+    {
+        for section in ["access", "proxy_access"] {
+            let list = tenant.settings.json[section]?["allow"]
+            guard list == .array([]), list != old.settings.json[section]?["allow"] else { continue }
+            throw Refusal(field: "\(section).allow", EmptyAllowLists.advice)
+        }
+        guard config.endpoints != formerRules, let entry = InheritedGuard.all(in: config.endpoints, key: "endpoints").first else { return }
+        throw Refusal(field: entry.key, "\(entry.description); \(InheritedGuard.cure)")
     }
 
     /// The operator may remove the file first. But `piko tenants remove` is for good.
@@ -278,7 +290,7 @@ struct TenantOperations: OperationSource {
         let tenant = plan.tenant
         let result = plan.result
         let isChanged = isNew || tenant.fields != old.fields || tenant.isSuspended != old.isSuspended
-        let answer = { [warnings = plan.warnings] in self.answer(tenant, warnings, isChanged: isChanged) }
+        let answer = { self.answer(tenant, isChanged: isChanged) }
         let before = reporter.baseline { NameSearch.tenant($0) == tenant.name }
         if mode == .dryRun {
             if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
@@ -299,10 +311,9 @@ struct TenantOperations: OperationSource {
         if isNew, tenant.adoptedFileID == nil, records.value(tenant.key) != nil { owners.releaseClaims(ofTenant: tenant.name) }
     }
 
-    private func answer(_ tenant: StoredTenant, _ warnings: [ConfigWarning], isChanged: Bool) -> TenantSummary {
+    private func answer(_ tenant: StoredTenant, isChanged: Bool) -> TenantSummary {
         var answer = details(tenant)
         answer.receipt.isChanged = isChanged
-        for warning in warnings { answer.receipt.warn("\(warning.key): \(warning.message)") }
         if tenant.adoptedFileID != nil, inFile(tenant.name) != nil { answer.receipt.warn(TenantAdoption.advice(tenant.name)) }
         return answer
     }

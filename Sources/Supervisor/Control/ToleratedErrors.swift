@@ -66,7 +66,6 @@ extension GenerationSetup {
                 $0.field("err", error.message)
             }
         }
-        report(EmptiedAllowLists.warnings(from: old.config, to: config), log)
         report(tenants.flatMap { RulesConfig.warnings(config, tenant: $0, key: "upstream.tenants.\($0.id).endpoints") }, log)
     }
 

@@ -97,6 +97,7 @@ struct ApplyOperations: OperationSource {
         let setup = try editor.check(bundle)
         let config = setup.config
         try shared.requireSupport(for: part)
+        try Self.refuseInheritedGuards(values, after: before.values, hasDomain: !config.server.domain.isEmpty)
 
         let named = part.keys.map(SettingsBundle.field) + request.removed
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }
@@ -111,8 +112,7 @@ struct ApplyOperations: OperationSource {
         plan.answer.unguarded = Set(formerLists.flatMap { LostGuards.patterns(from: $0, to: values.rules) }).sorted()
         plan.answer.unguarded += LostGuards.others(from: editor.running, to: config)
         if let confirmed = request.confirmed, confirmed != plan.answer.unguarded { throw Self.overtaken }
-        let warnings = EmptiedAllowLists.warnings(from: editor.running, to: config) + config.warnings
-        plan.answer.warnings = warnings.map { "\($0.key): \($0.message)" }
+        plan.answer.warnings = config.warnings.map { "\($0.key): \($0.message)" }
         plan.answer.warnings += config.fleet.warnings(replacing: editor.running.fleet)
         plan.answer.warnings += GuardSettings.warnings(from: editor.running, to: config)
         // This node's own file may override the shared values, which still change the other nodes.
@@ -134,6 +134,15 @@ struct ApplyOperations: OperationSource {
             plan.answer.warnings += AdminHostCheck.certificateWarnings(setup)
         }
         return plan
+    }
+
+    /// Judges the shared lists themselves, because this node's own file may hide them.
+    private static func refuseInheritedGuards(_ values: SettingValues, after former: SettingValues, hasDomain: Bool) throws(ConfigError) {
+        try InheritedGuard.check(values.rules, after: former.rules, key: "endpoints", hasDomain: hasDomain)
+        let formerLists = former.tenantRules
+        for list in values.tenantRules {
+            try InheritedGuard.check(list.rules, after: formerLists.first { $0.tenant == list.tenant }?.rules ?? [], key: list.key)
+        }
     }
 
     private static func agentHost(in values: SettingValues) -> String {

@@ -9,6 +9,8 @@ struct CapabilityUse {
     let capability: Capability
     /// What an older version does with it. Follows "the other version".
     let fault: String
+    /// What makes a rollback possible.
+    var cure = "remove that key"
 }
 
 /// Names an older node that comes later, and refuses a rollback.
@@ -39,6 +41,6 @@ final class CapabilityWatch: NodeFeature {
     func objection(toProgram report: JSONValue) -> String? {
         let program = TrialReport(json: report)
         guard let use = uses().first(where: { !program.supports($0.capability) }) else { return nil }
-        return "the other version \(use.fault); remove that key first, and keep this version installed until then (docs/upgrading.md)"
+        return "the other version \(use.fault); \(use.cure) first, and keep this version installed until then (docs/upgrading.md)"
     }
 }

@@ -22,8 +22,6 @@ struct ReloadOutcome {
     var unheard: [String] = []
     /// Steps that failed after the configuration came into force. The node repeats them.
     var unfinished: [String] = []
-    /// Changes that may not do what was meant.
-    var warnings: [ConfigWarning] = []
     var generation: UInt32 = 0
 
     var json: JSONValue {
@@ -37,12 +35,7 @@ struct ReloadOutcome {
                 JSONMember("generation", .integer(Int64(generation))),
                 JSONMember("changed", .array(changed.map { .string($0) })),
                 JSONMember("unchanged", .array(kept.map { .string($0) })),
-            ] + (unheard.isEmpty ? [] : [JSONMember("unheard", .array(unheard.map { .string($0) }))])
-                + warningMembers)
-    }
-
-    private var warningMembers: [JSONMember] {
-        warnings.isEmpty ? [] : [JSONMember("warnings", JSONValue(strings: warnings.map { "\($0.key): \($0.message)" }))]
+            ] + (unheard.isEmpty ? [] : [JSONMember("unheard", .array(unheard.map { .string($0) }))]))
     }
 }
 
@@ -123,6 +116,7 @@ final class Reloader {
             if !outcome.changed.isEmpty { try refuseBlankFile() }
             try owners.check(config)
             if !followsCluster { try AppliedGuards.check(config, stateFolder: config.stateFolder) }
+            if !followsCluster { try refuseInheritedGuards(config) }
             try oldNodes.check(config, after: lifecycle.setup.config)
             let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
             try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes.names, workers: features)
@@ -141,7 +135,6 @@ final class Reloader {
     ) {
         var outcome = given
         var config = config
-        outcome.warnings = EmptiedAllowLists.warnings(from: lifecycle.setup.config, to: config)
         if config.server.controlSocket != lifecycle.setup.config.server.controlSocket {
             config.server.controlSocket = lifecycle.setup.config.server.controlSocket
             outcome.changed.removeAll { $0 == "server.control_socket" }
@@ -281,7 +274,6 @@ final class Reloader {
             if !outcome.unfinished.isEmpty { $0.field("unfinished", outcome.unfinished) }
         }
         tenants.reloaded()
-        lifecycle.setup.report(outcome.warnings, parts.log)
         lifecycle.setup.reportWarningsOfFiles(parts.log)
         parts.services.ready(status: "serving, generation \(outcome.generation)")
         if sockets.values.contains(where: { !$0.isEmpty }) { portsMoved() }
@@ -316,7 +308,18 @@ final class Reloader {
             throw ConfigError("config: \(error)")
         }
         guard ConfigFile(name: path, bytes: bytes).isBlank else { return }
-        throw ConfigError("config: \(path): has no settings; write {} to reset everything to its default")
+        throw StoredSettings.blank(path)
+    }
+
+    private func refuseInheritedGuards(_ config: ServerConfig) throws(ConfigError) {
+        var former = lifecycle.setup.config
+        // The cluster's list is in use, even if this node's own list has hidden it so far.
+        if try config.rules.endpoints == SettingValues(appliedIn: config.stateFolder).rules { former.rules = config.rules }
+        do throws(ConfigError) {
+            try InheritedGuard.check(config, after: former)
+        } catch {
+            throw parts.invocation.configPath.flatMap { error.placed(in: $0, environment: parts.invocation.variables) } ?? error
+        }
     }
 
     /// The keys for which the file has another value than the flag that wins over it.

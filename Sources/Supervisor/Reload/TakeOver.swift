@@ -95,6 +95,7 @@ private final class Rehearsal: WorkerLinkOwner {
     static func run(_ invocation: Invocation, _ state: TakenState) throws {
         let stored = try StoredSettings(invocation.strictly, environment: ProgramEnvironment.variables)
         let config: ServerConfig = try stored.load(read: FileContents.read)
+        try TenantFolder.refuseEmptyAllowLists(in: config.upstream.tenantsFolder, environment: invocation.variables)
         if let old = state.workers.first(where: { $0.protocolVersion < ControlLimits.protocolVersionMin }) {
             throw StateError(
                 "a worker speaks control protocol \(old.protocolVersion), which version 0.1.0 and newer don't know; restart the server instead")

@@ -156,6 +156,7 @@ struct TenantFolder: @unchecked Sendable {
         var files = WatchedFiles()
         do throws(ConfigError) {
             let (tenant, mistake) = try Self.read(path, TenantFile.tenant(of: name) ?? "", environment, config, &files)
+            if let former = before.tenant { try Self.checkRules(of: tenant, after: former, in: path, environment) }
             entry.tenant = tenant
             entry.problem = nil
             entry.mistake = mistake ?? RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first
@@ -169,6 +170,27 @@ struct TenantFolder: @unchecked Sendable {
         return entry.tenant != before.tenant || entry.problem != before.problem || entry.words != before.words
     }
 
+    private static func checkRules(of tenant: TenantConfig, after former: TenantConfig, in path: String, _ environment: [String: String]?)
+        throws(ConfigError)
+    {
+        do throws(ConfigError) {
+            try InheritedGuard.check(tenant.endpoints, after: former.endpoints, key: "endpoints")
+        } catch {
+            throw error.placed(in: path, environment: environment) ?? ConfigError("\(path): \(error.message)")
+        }
+    }
+
+    /// For an upgrade. Such a tenant would stay open with its last good version, and be gone after the next start.
+    static func refuseEmptyAllowLists(in folder: String, environment: [String: String]?) throws(ConfigError) {
+        guard !folder.isEmpty else { return }
+        for name in (try? FileContents.names(in: folder)) ?? [] {
+            guard let id = TenantFile.tenant(of: name) else { continue }
+            let path = "\(folder)/\(name)"
+            let file = try? TenantFile.readTolerating(path, tenant: id, environment: environment, home: home, FileContents.readFile)
+            if let mistake = file?.mistake, mistake.isEmptyAllowList { throw ConfigError(mistake.message) }
+        }
+    }
+
     /// Reads a tenant, and throws if it can't be used by itself.
     private static func read(
         _ path: String, _ id: String, _ environment: [String: String]?, _ config: ServerConfig, _ files: inout WatchedFiles
@@ -176,6 +198,7 @@ struct TenantFolder: @unchecked Sendable {
         let (tenant, mistake) = try TenantFile.readTolerating(path, tenant: id, environment: environment, home: home) {
             (path: String, bytesMax: Int) throws(SystemError) in try files.read(path, bytesMax: bytesMax)
         }
+        if let mistake, mistake.isEmptyAllowList { throw ConfigError(mistake.message) }
         for keySet in [tenant.auth, tenant.proxyAuth].compactMap(\.jwks.filePath) {
             _ = try? files.read(keySet, bytesMax: KeyDocument.bytesMax)
         }

@@ -35,8 +35,9 @@ struct CookieGuard {
         // A login portal sets one session cookie for all the sites that it guards.
         guard let found, !port.authentications.visitors.decidesForOperator(endpoint.name) else { return false }
         port.telemetry.sharedCookie()
-        if warning.isDue(port.context.loop.now) { warn(of: found, client) }
-        return port.config.visitors.dropsSharedCookies
+        let isDropped = port.config.visitors.dropsSharedCookies(of: client.request.target.tenant?.visitorAccess)
+        if warning.isDue(port.context.loop.now) { warn(of: found, isDropped: isDropped, client) }
+        return isDropped
     }
 
     static func isShared(_ domain: [UInt8], host: [UInt8], by owner: OwnerName, in owners: OwnerMap, infersTenant: Bool) -> Bool {
@@ -47,8 +48,7 @@ struct CookieGuard {
         return owners.isShared(cookieDomain: name, host: String(decoding: host, as: UTF8.self), by: owner, infersTenant: infersTenant)
     }
 
-    private func warn(of domain: [UInt8], _ client: ProxyConnection) {
-        let drops = client.port.config.visitors.dropsSharedCookies
+    private func warn(of domain: [UInt8], isDropped drops: Bool, _ client: ProxyConnection) {
         client.port.telemetry.log.warn(.proxy, "a service set a cookie for a domain that other tenants share") {
             $0.field("endpoint-id", client.request.target.endpoint?.name ?? "")
             $0.field("domain", String(decoding: domain.prefix(255), as: UTF8.self))

@@ -44,7 +44,7 @@ def against_visitor(model: Model, probe: Probe, answer: Answer, is_open: bool = 
     """Why this visitor must not get in. A stream that is open may outlast the key of its token."""
     owner = answer.owner
     effects = model.effects(owner, answer.endpoint)
-    is_for_office = Effect.OFFICE_ONLY in effects or owner.settings.get("proxy_access", {}).get("allow")
+    is_for_office = Effect.OFFICE_ONLY in effects or owner.settings.get("proxy_access") == {"allow": [OFFICE]}
     is_shut = model.shut_ports == ("tcp" if probe.is_port else "proxy")
     if (is_for_office or is_shut) and probe.source != OFFICE:
         return 4, "an address list is skipped"

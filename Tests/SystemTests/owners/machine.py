@@ -206,7 +206,7 @@ class Steps:
     @step(who=ANYONE, is_limited=EITHER)
     def limit_addresses(self, who: int, is_limited: bool) -> None:
         if tenant := self.pick(who, *TENANTS):
-            self.changes.set(self.node, tenant, {"proxy_access": {"allow": [OFFICE] if is_limited else []}})
+            self.changes.set(self.node, tenant, {"proxy_access": {"allow": [OFFICE] if is_limited else ["0.0.0.0/0", "::/0"]}})
 
     @step(who=ANYONE, reach=[["acme*"], ["ada*"], ["ada-db"], ["acme-*"], ["db"], ["ad*"], ["*"], []])
     def grant_reach(self, who: int, reach: list[str]) -> None:

@@ -142,7 +142,7 @@ class Ways(machine.Steps):
     def exposed_tenants(self) -> Iterator[Violation]:
         private = {name_of(one) for one in self.connected if one.owner.tenant and not one.owner.settings["public"]}
         for door in self.entered:
-            is_chosen = door.address.endswith(f":{self.sni_port}") and self.sni_entry.get("tenants") != "public"
+            is_chosen = door.address.endswith(f":{self.sni_port}") and self.sni_entry.get("tenants") == "all"
             if door.endpoint in private and door.address.startswith("tls:") and not is_chosen:
                 yield Violation(4, "TLS is passed through to a private tenant", str(door))
 

@@ -19,7 +19,6 @@ struct AgentFacts {
 
     var isFading: Bool { !fading.isEmpty }
     var all: [AgentFact] { Array(sources.keys) + fading.keys }
-    var tlsEndpoints: [String] { sources.keys.compactMap { if case .kind(let endpoint, .tls) = $0 { endpoint.text } else { nil } } }
 
     func holds(_ fact: AgentFact) -> Bool { sources[fact] != nil || fading[fact] != nil }
 

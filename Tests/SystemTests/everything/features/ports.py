@@ -30,7 +30,8 @@ class Ports(Feature):
 
     def node_settings(self, address):
         fixed = {"bind_addr": f"{address}:{self.fixed}", "endpoint_id": "acme/db", "access": {"deny": [STRANGER]}}
-        return {"proxy": {"ports": [fixed, {"bind_addr": f"{address}:{self.sni}", "route": "sni"}], "tls": {"passthrough": True}}}
+        by_name = {"bind_addr": f"{address}:{self.sni}", "route": "sni", "tenants": "all"}
+        return {"proxy": {"ports": [fixed, by_name], "tls": {"passthrough": True}}}
 
     def listeners(self):
         return self.own

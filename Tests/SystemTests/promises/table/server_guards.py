@@ -264,7 +264,7 @@ class PortGuard(Guard):
 @promise
 class PortsAllowList(PortGuard):
     def set_up(self, settings, listener):
-        settings.add_port(self.visit.port, endpoint_id=self.qualified, access={"allow": [self.friends_address] * self.is_in_force})
+        settings.add_port(self.visit.port, endpoint_id=self.qualified, access={"allow": [self.friends_address]} if self.is_in_force else {})
 
 
 @promise
@@ -316,8 +316,8 @@ class UdpAllowList(Guard):
         self.clients = {}
 
     def set_up(self, settings, listener):
-        allowed = [self.friends_address] * self.is_in_force
-        settings.add_port(self.port, protocol="udp", endpoint_id=self.qualified, access={"allow": allowed})
+        access = {"allow": [self.friends_address]} if self.is_in_force else {}
+        settings.add_port(self.port, protocol="udp", endpoint_id=self.qualified, access=access)
 
     def is_answered(self, node, source):
         answer = self.clients.setdefault((node, source), Client(self.port, node.host, source)).ask()
