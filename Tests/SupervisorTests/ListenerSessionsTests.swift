@@ -28,7 +28,7 @@ import Testing
         #expect(list(table([second, first, second])) == ListenerList([first, second], isComplete: true))
     }
 
-    @Test func aDepartureLastsUntilItsDeadlineOrANewListener() {
+    @Test func aDepartureLastsUntilItsDeadlineWhoeverStarts() {
         var sessions = table([first, second])
         sessions.remove(first, of: "e", departure: left)
         sessions.add(ListenerSession(agent: 3, listener: 8, node: "y"), of: "e")
@@ -37,9 +37,33 @@ import Testing
 
         var restarted = sessions
         restarted.add(ListenerSession(agent: 4, listener: 9, node: nil), of: "e")
-        #expect(list(restarted)?.sessions.map(\.agent) == [2, 3, 4])
+        #expect(list(restarted)?.sessions.map(\.agent) == [2, 3, 4, 1])
         sessions.forgetDepartures(dueAt: left.deadline)
         #expect(list(sessions) == nil && !sessions.hasDepartures)
+    }
+
+    @Test(arguments: [false, true])
+    func nobodyWaitsForAListenerThatHasStopped(hasEndedFirst: Bool) {
+        let earlier = ListenerSession(agent: 3, listener: first.listener, node: "y")
+        let third = ListenerSession(agent: 4, listener: 9, node: nil)
+        var sessions = table([first, second, earlier, third])
+        sessions.remove(earlier, of: "e", departure: left)
+        sessions.remove(third, of: "e", departure: left)
+        if hasEndedFirst { sessions.remove(first, of: "e", departure: left) }
+        #expect(sessions.own(first.agent, of: "e")?.listener == first.listener)
+
+        sessions.removeStopped(first, of: "e")
+        sessions.remove(first, of: "e", departure: left)
+        #expect(list(sessions)?.sessions.map(\.agent) == [second.agent, third.agent])
+    }
+
+    @Test func departuresLeaveAListComplete() {
+        let many = (1...300).map { ListenerSession(agent: UInt64($0), listener: UInt32($0), node: nil) }
+        var sessions = table(many)
+        for session in many.prefix(43) { sessions.remove(session, of: "e", departure: left) }
+        #expect(sessions.hasTooMany("e") && list(sessions)?.isComplete == false)
+        sessions.remove(many[43], of: "e", departure: left)
+        #expect(!sessions.hasTooMany("e") && list(sessions)?.isComplete == true)
     }
 
     @Test func nobodyWaitsForAnOriginalAgent() {
@@ -75,8 +99,9 @@ import Testing
         let note = GossipNote.listener(ListenerNote(agent: 0xab, listener: 0xc, endpoint: ExactName("acme/e")))
         #expect(note.text == "//listener ab c acme/e" && GossipNote(note.text) == note)
         for words in ["", "1 2", "x 2 e", "1 x e", "1 123456789 e", "11111111111111111 2 e", "1 2 e f", "-1 2 e"] {
-            #expect(GossipNote("//listener \(words)") == nil)
+            #expect(GossipNote("//listener \(words)") == nil && GossipNote("//stopped \(words)") == nil)
         }
+        #expect(GossipNote("//stopped ab c e") == .stopped(ListenerNote(agent: 0xab, listener: 0xc, endpoint: ExactName("e"))))
     }
 
     @Test func onlyRulesWithAffinityNeedTheCapability() {

@@ -40,6 +40,9 @@ private func session(_ number: UInt64, _ listener: UInt32, at node: String?, has
         Row(name: "until its deadline", sessions: [other, ownLeft], milliseconds: 2_000, wanted: .use(other)),
         Row(name: "unless there is no room", sessions: [other, ownLeft], mayWait: false, wanted: .use(other)),
         Row(name: "a listener that is back", sessions: [other, ownAgain, ownLeft], wanted: .use(ownAgain)),
+        Row(
+            name: "a cookie with a short number of 0.11.0", sessions: [other, ownAgain], affinity: .agent(session: 1, listener: 0x3f_ff07),
+            wanted: .use(ownAgain)),
         Row(name: "a missing session is awaited", sessions: [other, own], states: [1: .missing], wanted: .wait(own)),
         Row(name: "a doubtful node is tried", sessions: [other, own], states: [1: .doubtful], wanted: .use(own)),
         Row(name: "after the listener's other node", sessions: [own, ownAgain], states: [1: .doubtful], wanted: .use(ownAgain)),
@@ -91,6 +94,7 @@ private func session(_ number: UInt64, _ listener: UInt32, at node: String?, has
         arguments: [
             ("c=1f-2", Affinity.agent(session: 31, listener: 2)), ("a=1;  c=A;", .agent(session: 10, listener: 0)),
             ("c=; c=x; c=3-x", .agent(session: 3, listener: 0)), ("c=3-", .agent(session: 3, listener: 0)),
+            ("c=1-2; c=3-4; c=x", .agent(session: 3, listener: 4)),
             ("", nil), (" ; ;", nil), ("c", nil), ("c=-1", nil), ("cc=1", nil), ("a=c=1", nil), ("c=123456789", nil),
         ] as [(String, Affinity?)])
     func readsCookies(_ text: String, _ wanted: Affinity?) {
