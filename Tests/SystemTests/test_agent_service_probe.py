@@ -12,9 +12,10 @@ from support.body_service import DEADLINE, PROBE, SECRET, Web, close_silently, s
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 BURST = 1_000
+VISITORS = 24
 
 
-def flood(shared, is_done, visitors=4):
+def flood(shared, is_done):
     """Sends POSTs until the condition holds, and expects 200 for each."""
     began, answers = time.monotonic(), []
 
@@ -27,12 +28,8 @@ def flood(shared, is_done, visitors=4):
                     pytest.skip("this machine is too slow for a flood")
                 assert len(answers) < 5 * BURST
 
-    with ThreadPoolExecutor(visitors) as pool:
-        list(pool.map(visit, range(visitors)))
-
-
-def flood_past_probe(shared, web, **options):
-    flood(shared, lambda: web.probes and web.seen[-200:].count(web.probes[-1]) == 0, **options)
+    with ThreadPoolExecutor(VISITORS) as pool:
+        list(pool.map(visit, range(VISITORS)))
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
@@ -42,7 +39,7 @@ def test_a_service_that_passes_keeps_its_connections_until_a_silent_close(share,
         flood(shared, lambda: web.probes)
         assert shared.counter("probes_passed") == 1
         first, second = web.probes
-        assert web.seen.index(first) >= BURST - 4
+        assert web.seen.index(first) >= BURST - VISITORS
         assert (first.method, first.path, first.connection) == (second.method, second.path, second.connection)
         assert (first.method, first.path) == ("OPTIONS", "/shop" + PROBE)
         assert dict(first.headers) == {"Host": host, "Transfer-Encoding": "chunked"}
@@ -83,7 +80,10 @@ def test_a_failed_dial_ends_the_pass(share):
 
 
 def hang(handler):
+    """Meanwhile, all other visitors are at the service at once."""
+    handler.server.pause = 0.3
     handler.rfile.read()
+    handler.server.pause = 0
     handler.close_connection = True
 
 
@@ -93,13 +93,13 @@ def drop(handler):
 
 @pytest.mark.parametrize("meet_probe", [None, hang, drop, lambda handler: handler.send_error(501)], ids=["unread", "hang", "drop", "refusal"])
 def test_a_failed_probe_costs_no_request_at_a_service_without_a_spare_socket(share, meet_probe):
-    with Web(sockets=2) as web:
+    with Web(sockets=VISITORS) as web:
         web.meet_probe = meet_probe
-        # The socket is free before the visitor has its answer, so only the probe could make a third connection.
+        # The socket is free before the visitor has its answer, so only the probe could be one connection too many.
         web.frees_early = True
         shared = share(web)
         wait_until(lambda: not web.open, DEADLINE, "the end of the agent's first dial")
-        flood_past_probe(shared, web, visitors=2)
+        flood(shared, lambda: web.probes and not web.pause and web.seen[-1].connection > web.probes[0].connection + 100)
         assert (shared.counter("probes_failed"), shared.counter("probes_passed"), web.turned_away) == (1, 0, 0)
         assert len({seen.connection for seen in web.seen}) == len(web.seen)
 

@@ -62,10 +62,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         web = self.server
-        web.seen.append(Seen(self.command, self.path, self.headers, self.number))
+        seen = Seen(self.command, self.path, self.headers, self.number)
+        web.seen.append(seen)
         name = self.path.partition("?")[0].rpartition("/")[2]
-        if self.path.endswith(PROBE) and web.meet_probe:
-            return web.meet_probe(self)
+        if self.path.endswith(PROBE):
+            web.probes.append(seen)
+            if web.meet_probe:
+                return web.meet_probe(self)
         if web.skips_bodies or name == "read":
             self.read_body()
         if name == "drop":
@@ -73,6 +76,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return None
         if name == "held":
             web.gate.wait(DEADLINE)
+        time.sleep(web.pause)
         if web.frees_early and self.close_connection:
             web.open.discard(self.client_address)
         self.answer(int(name) if name.isdigit() else 200)
@@ -94,8 +98,9 @@ class Web(Threads):
         self.slots, self.sockets, self.skips_bodies = threading.Semaphore(slots), sockets, skips_bodies
         self.announces_close = self.always_closes = self.resets = self.frees_early = False
         self.meet_probe, self.after_answer = None, lambda handler: None
-        self.numbers, self.seen, self.open, self.turned_away = itertools.count(), [], set(), 0
-        self.gate, self.tls = threading.Event(), None
+        self.numbers, self.open, self.turned_away = itertools.count(), set(), 0
+        self.seen, self.probes = [], []
+        self.gate, self.pause, self.tls = threading.Event(), 0, None
         if scheme == "https":
             self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             self.tls.load_cert_chain(certificate() / "cert", certificate() / "key")
@@ -118,10 +123,6 @@ class Web(Threads):
     def __exit__(self, *_):
         self.gate.set()
         super().__exit__()
-
-    @property
-    def probes(self):
-        return [seen for seen in self.seen if seen.path.endswith(PROBE)]
 
 
 def close_silently(handler):
