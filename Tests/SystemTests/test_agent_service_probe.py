@@ -1,35 +1,65 @@
 """A service that gets more than 1,000 bodies at once is busy. The agent probes it, and spares its own ports."""
-# ruff: noqa: F811
 
 import socket
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from peer.http1 import Connection, readable, wait_until
-from support.body_service import DEADLINE, PROBE, SECRET, Web, close_silently, share  # noqa: F401
+from peer.secure import connect_flags
+from support.body_service import DEADLINE, PROBE, SECRET, Share, Web, close_silently
+from support.confinement import is_sanitized
+from support.fast_clock import HOUR, SECOND, SETTING, FastClock
+from support.ports import free_port
 
-pytestmark = pytest.mark.parametrize("transport", ["direct"])
 BURST = 1_000
 VISITORS = 24
 
 
-def flood(shared, is_done):
-    """Sends POSTs until the condition holds, and expects 200 for each."""
-    began, answers = time.monotonic(), []
+class Clock(FastClock):
+    """The agent's clock. It stands still in a flood, so that a slow machine makes the service busy too."""
 
-    def visit(_):
+    def __init__(self, folder):
+        super().__init__(folder)
+        # Only a clock that is ahead goes on where it has stopped.
+        self.words[SETTING] = HOUR * SECOND
+
+    def stopped(self):
+        return self._stopped()
+
+
+@pytest.fixture
+def share(node, program, endpoint, host, tmp_path):
+    if is_sanitized():
+        pytest.skip("a sanitizer must be the first preloaded library")
+
+    def start(web, *flags, prefix=""):
+        clock, port = Clock(tmp_path), free_port()
+        words = [endpoint, web.words[0] + prefix, *web.words[1:], *connect_flags(node.upstream), "--connect.transport", "mux", *flags]
+        words += ["--io-backend", "epoll", "--access-log.disable", "--server.enabled", "--server.bind-addr", f"127.0.0.1:{port}"]
+        program("agent", "http", *words, environment=clock.environment).wait_log("connected", **{"endpoint-id": endpoint})
+        shared = Share(node.proxy, host, port)
+        shared.web, shared.clock = web, clock
+        return shared
+
+    return start
+
+
+def flood(shared, is_done):
+    """Sends POSTs until the condition holds, and expects 200 for each. The clock runs again once a probe has begun."""
+
+    def visit():
         with Connection(shared.proxy, DEADLINE) as client:
             while not is_done():
-                answers.append(client.request("POST", "/", body=SECRET, host=shared.host))
-                assert answers[-1].status == 200 and SECRET not in answers[-1].body
-                if time.monotonic() - began > 10 + len(answers) / 75:
-                    pytest.skip("this machine is too slow for a flood")
-                assert len(answers) < 5 * BURST
+                answer = client.request("POST", "/", body=SECRET, host=shared.host)
+                assert answer.status == 200 and SECRET not in answer.body
+                assert len(shared.web.seen) < 3 * BURST
 
-    with ThreadPoolExecutor(VISITORS) as pool:
-        list(pool.map(visit, range(VISITORS)))
+    with ThreadPoolExecutor(VISITORS) as pool, shared.clock.stopped():
+        visitors = [pool.submit(visit) for _ in range(VISITORS)]
+        wait_until(lambda: shared.web.probes or all(one.done() for one in visitors), 4 * DEADLINE, "the flood's end")
+    for visitor in visitors:
+        visitor.result()
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
@@ -119,8 +149,7 @@ def test_a_busy_agent_waits_only_for_a_close_that_was_announced(share, announces
         shared.connections(9)
         wait_until(lambda: not web.open, DEADLINE, "the closes")
         assert "agent" in closed_first
-        began = time.monotonic()
-        flood(shared, lambda: len(web.seen) > BURST + 100 + 50 * (time.monotonic() - began))
+        flood(shared, lambda: len(web.seen) > BURST + 120)
         wait_until(lambda: not web.open, DEADLINE, "the closes")
         assert (closed_first.count("service") > 50) == announces_close
         assert not web.probes

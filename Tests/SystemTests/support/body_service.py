@@ -155,10 +155,10 @@ class Share:
 
 @pytest.fixture
 def share(node, real_agent, endpoint, host):
-    def start(web, *flags, prefix=""):
+    def start(web, *flags):
         port = free_port()
         flags = ["--access-log.disable", "--server.enabled", "--server.bind-addr", f"127.0.0.1:{port}", *flags]
-        real_agent(node.upstream, "http", endpoint, web.words[0] + prefix, *web.words[1:], *flags)
+        real_agent(node.upstream, "http", endpoint, *web.words, *flags)
         return Share(node.proxy, host, port)
 
     return start
