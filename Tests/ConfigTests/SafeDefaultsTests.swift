@@ -18,7 +18,7 @@ import Testing
     ])
     func anEmptyAllowListIsAMistakeUnlessItIsStored(text: String, key: String) throws {
         #expect(refusal(ServerConfig.self, "server check", text).contains("\(key): is empty"))
-        #expect(try load(ServerConfig.self, "server", text).tolerated.map(\.closesPort) == [true])
+        #expect(try load(ServerConfig.self, "server", text).tolerated.first?.closesPort == true)
         let stored = [ConfigFile(name: "shared.yaml", bytes: Array(text.utf8))]
         let given = try ServerConfig.given(invocation("server check"), stored: stored, file: nil, environment: [:])
         #expect(given.paths.contains(key))

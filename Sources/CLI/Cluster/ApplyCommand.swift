@@ -43,7 +43,9 @@ enum ApplyCommand {
             return try send(request, invocation)
         } catch {
             let variables = invocation.expandsEnvironment ? ProgramEnvironment.variables : nil
-            throw file.placing(error.message, environment: variables).map { CommandFailure($0) } ?? error
+            // A server's refusal reads "piko: SOCKET: KEY: ...".
+            let refusal = error.message.pieces(between: ": ").dropFirst(2).joined(separator: ": ")
+            throw file.placing(refusal, environment: variables).map { CommandFailure("piko: \($0)") } ?? error
         }
     }
 
