@@ -1,15 +1,16 @@
 """The controller publishes nothing by accident: the annotations of other controllers, source ranges, and an Ingress's second name."""
+# ruff: noqa: F811
 
 import json
 
 from peer.http1 import wait_until
 from programs import SLOW, metric
-from test_server_kubernetes import claiming_node, cluster, ingress  # noqa: F401
+from support.kubernetes import claiming_node, cluster, ingress  # noqa: F401
 
 NGINX = "nginx.ingress.kubernetes.io/"
 
 
-def test_an_ingress_with_a_login_admits_nobody_until_it_is_told_to(cluster):  # noqa: F811
+def test_an_ingress_with_a_login_admits_nobody_until_it_is_told_to(cluster):
     api, token = cluster.api, claiming_node(cluster, "*.test", workers=2)
     site, canary = cluster.put("site", labels={}), cluster.put("canary", labels={})
     login, admin = {NGINX + "auth-url": "https://sso.test"}, ingress("shop.test", ("/admin", "site", site))
@@ -34,7 +35,7 @@ def test_an_ingress_with_a_login_admits_nobody_until_it_is_told_to(cluster):  # 
     cluster.wait("shop.test", 503, "/admin")
 
 
-def test_a_service_that_gains_source_ranges_is_withdrawn(cluster):  # noqa: F811
+def test_a_service_that_gains_source_ranges_is_withdrawn(cluster):
     port = cluster.put("web")
     cluster.controller()
     cluster.wait("web--shop", "web")
@@ -45,7 +46,7 @@ def test_a_service_that_gains_source_ranges_is_withdrawn(cluster):  # noqa: F811
     assert "piko rules add web--shop --allow-ip 203.0.113.0/24" in condition["message"]
 
 
-def test_an_ingress_with_a_host_has_a_second_name_only_on_request(cluster):  # noqa: F811
+def test_an_ingress_with_a_host_has_a_second_name_only_on_request(cluster):
     token = claiming_node(cluster, "*.test")
     backend = {"service": {"name": "web", "port": {"number": cluster.put("web", labels={})}}}
     spec = ingress("shop.test") | {"defaultBackend": backend}

@@ -1,4 +1,5 @@
 """Two controllers keep each visitor at one pod, if the Service, the Ingress or the server asks for that."""
+# ruff: noqa: F811
 
 import socket
 
@@ -7,7 +8,7 @@ import pytest
 from peer import http1
 from peer.http1 import Connection, wait_until
 from programs import SLOW, metric
-from test_server_kubernetes import cluster, ingress  # noqa: F401
+from support.kubernetes import cluster, ingress  # noqa: F401
 
 VISITORS = [f"127.0.1.{number}" for number in range(1, 41)]
 BALANCER = "127.0.2.1"
@@ -49,7 +50,7 @@ class Site:
 
 @pytest.mark.parametrize("is_balanced", [False, True])
 @pytest.mark.parametrize("way", WAYS)
-def test_a_visitor_keeps_its_pod_through_both_controllers(cluster, way, is_balanced):  # noqa: F811
+def test_a_visitor_keeps_its_pod_through_both_controllers(cluster, way, is_balanced):
     site = Site(cluster, way, is_balanced)
     homes = site.homes()
     assert set(homes) == PODS
@@ -58,7 +59,7 @@ def test_a_visitor_keeps_its_pod_through_both_controllers(cluster, way, is_balan
     assert site.homes() == homes
 
 
-def test_a_new_pod_takes_only_its_own_share(cluster):  # noqa: F811
+def test_a_new_pod_takes_only_its_own_share(cluster):
     site = Site(cluster, "service")
     before = site.homes()
     cluster.put_pod("web", "c")
@@ -67,7 +68,7 @@ def test_a_new_pod_takes_only_its_own_share(cluster):  # noqa: F811
     assert set(after) == {"a", "b", "c"}
 
 
-def test_the_visitors_of_a_dead_pod_fail_over_and_the_others_stay(cluster):  # noqa: F811
+def test_the_visitors_of_a_dead_pod_fail_over_and_the_others_stay(cluster):
     site = Site(cluster, "service")
     before = site.homes()
     with socket.socket() as dead:
@@ -80,18 +81,18 @@ def test_the_visitors_of_a_dead_pod_fail_over_and_the_others_stay(cluster):  # n
         wait_until(has_met_it, 30 * SLOW, "both controllers try the dead pod")
 
 
-def test_without_affinity_pods_take_turns_whatever_a_visitor_sends(cluster):  # noqa: F811
+def test_without_affinity_pods_take_turns_whatever_a_visitor_sends(cluster):
     site = Site(cluster)
     assert site.pods(VISITORS[0]) == PODS
     assert site.pods(VISITORS[0], [("x-piko-credential", "balance 192.0.2.1 sticky")]) == PODS
 
 
-def test_pods_take_turns_behind_a_balancer(cluster):  # noqa: F811
+def test_pods_take_turns_behind_a_balancer(cluster):
     assert Site(cluster, is_balanced=True).pods(VISITORS[0]) == PODS
 
 
 @pytest.mark.parametrize("way", ["service", "address"])
-def test_a_visitor_cannot_name_another_address(cluster, way):  # noqa: F811
+def test_a_visitor_cannot_name_another_address(cluster, way):
     site = Site(cluster, way)
     home = site.pods(VISITORS[0])
     for other in VISITORS[1:20]:
@@ -99,11 +100,11 @@ def test_a_visitor_cannot_name_another_address(cluster, way):  # noqa: F811
 
 
 @pytest.mark.parametrize("way", ["service", "address"])
-def test_the_cluster_ip_still_chooses_on_request(cluster, way):  # noqa: F811
+def test_the_cluster_ip_still_chooses_on_request(cluster, way):
     assert set(Site(cluster, way, service_annotations={"piko/balance": "cluster-ip"}).homes()) == {"web"}
 
 
-def test_no_pod_sees_the_servers_hint(cluster, service):  # noqa: F811
+def test_no_pod_sees_the_servers_hint(cluster, service):
     async def handle(stream):
         while True:
             message = await http1.read_message(stream)
