@@ -50,9 +50,7 @@ public struct GossipMachine {
     /// No summary is given before this, so that news can do their part.
     var nextSummary = Instant(nanoseconds: 0)
 
-    var joinAddresses: [GossipAddress] = []
-    /// The life that last answered at each of `joinAddresses`. It may advertise another address.
-    var welcomers: [GossipAddress: UInt64] = [:]
+    var joinList = JoinList()
     var lost: [LostAddress] = []
     var isJoined = false
     var isJoining = false

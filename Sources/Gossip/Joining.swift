@@ -6,30 +6,21 @@ internal import PikoBase
 
 extension GossipMachine {
     mutating func join(_ addresses: [GossipAddress], _ now: Instant) {
-        var wanted: [GossipAddress] = []
-        for address in addresses where address.text.utf8.count <= GossipLimits.addressBytesMax && !wanted.contains(address) {
-            if wanted.count == configuration.limits.joinMax { break }
-            wanted.append(address)
-        }
-        joinAddresses = wanted
-        welcomers = welcomers.filter { wanted.contains($0.key) }
+        joinList.replace(with: addresses, countMax: configuration.limits.joinMax)
         // Others may have found this node first: then it has joined already.
-        let namesOthers = wanted.contains { $0 != members[0].address }
+        let namesOthers = joinList.addresses.contains { $0 != members[0].address }
         isJoining = namesOthers && !isJoined
         if namesOthers && isJoined { outputs.append(.change(.joined)) }
         for address in strangers().prefix(8) { hello(address) }
     }
 
     /// The ID of another living node that advertises this address, or has answered there.
-    public func livingNode(at address: GossipAddress) -> String? {
-        let place = members.living.first { members[$0].address == address || members[$0].life == welcomers[address] }
-        return place.map { members[$0].id }
-    }
+    public func livingNode(at address: GossipAddress) -> String? { joinList.livingNode(at: address, in: members) }
 
     /// Addresses that no living member has.
     private func strangers() -> [GossipAddress] {
-        guard !joinAddresses.isEmpty || !lost.isEmpty else { return [] }
-        let candidates = joinAddresses + lost.map(\.address)
+        guard !joinList.addresses.isEmpty || !lost.isEmpty else { return [] }
+        let candidates = joinList.addresses + lost.map(\.address)
         var strange = Set(candidates)
         strange.remove(members[0].address)
         for place in members.living where !strange.isEmpty { strange.remove(members[place].address) }
@@ -74,7 +65,7 @@ extension GossipMachine {
 
     mutating func receiveWelcome(_ introduction: Introduction, _ sender: UInt64, _ from: GossipAddress, _ now: Instant) {
         guard leaving == .no else { return }
-        if joinAddresses.contains(from) { welcomers[from] = sender }
+        joinList.noteWelcome(of: sender, from: from)
         if let place = members.place(of: sender) {
             // It is known and alive: a hello that was on its way. If it is held dead, it should hear of it.
             if members[place].isGone { ping(place, now) }

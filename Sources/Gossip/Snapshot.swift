@@ -42,8 +42,8 @@ extension GossipMachine {
             writer.write(varint: grave.refutation.map { UInt64($0) + 1 } ?? 0)
             writer.write(varint: grave.until.nanoseconds)
         }
-        writer.write(varint: joinAddresses.count)
-        for address in joinAddresses { writer.write(text: address.text) }
+        writer.write(varint: joinList.addresses.count)
+        for address in joinList.addresses { writer.write(text: address.text) }
         writer.write(varint: lost.count)
         for lost in lost {
             writer.write(text: lost.address.text)
@@ -152,7 +152,7 @@ extension GossipMachine {
 
     private mutating func restoreRest(_ reader: inout GossipReader, _ now: Instant) throws(GossipWireError) {
         for _ in 0..<(try reader.varint(most: UInt64(configuration.limits.joinMax))) {
-            joinAddresses.append(GossipAddress(try reader.text(bytesMax: GossipLimits.addressBytesMax)))
+            joinList.addresses.append(GossipAddress(try reader.text(bytesMax: GossipLimits.addressBytesMax)))
         }
         for _ in 0..<(try reader.varint(most: UInt64(configuration.limits.lostMax))) {
             let address = GossipAddress(try reader.text(bytesMax: GossipLimits.addressBytesMax))
