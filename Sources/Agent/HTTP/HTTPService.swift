@@ -30,6 +30,8 @@ struct HTTPServiceSettings {
     var pathPrefix = ""
     /// The `Host` that the service gets; empty: as it came.
     var hostHeader = ""
+    /// The service's own host and port, if redirects to them must lead to the visitor's `Host` instead.
+    var serviceAddress = ""
     var forwardedFor = ForwardedFor.server
     /// Set with `host_header: rewrite`.
     var origin: OriginRewrite?
@@ -104,6 +106,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
         http.timeoutError = .listenerTimeout
         http.targetPrefix = Array(settings.pathPrefix.utf8)
         http.hostHeader = Array(settings.hostHeader.utf8)
+        http.serviceAddress = Array(settings.serviceAddress.utf8)
         http.missingHost = Array(settings.missingHost.utf8)
         http.isServiceSecure = tls != nil
         // The server watches its clients and ends the streams of those that stand still; here nothing is timed but the

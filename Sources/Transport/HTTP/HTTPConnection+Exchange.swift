@@ -333,15 +333,14 @@ extension HTTPConnection {
 
     /// Also restores the client's host and path in redirects and cookies.
     private func responseRewrite(_ response: borrowing Head, _ bytes: Span<UInt8>) -> ResponseRewrite {
-        if !response.contains(.location), !response.contains(.setCookie) { return responseEdits }
+        if !response.contains(.location), !response.contains(.refresh), !response.contains(.setCookie) { return responseEdits }
         var rewrite = responseEdits
         rewrite.strippedPrefix = withHeadBytes { StrippedPrefix(routed, head, $0, edits: exchange.edits) }
         if let location = response.firstValue(of: .location) {
             rewrite.strippedPrefix?.keepRedirectToOtherRoute(bytes.extracting(location)) { routeLength(of: $0) }
         }
-        guard !context.settings.hostHeader.isEmpty, let host = head.hostRange else { return rewrite }
-        let (settings, client) = (context.settings, input.withSpan(host) { [UInt8](copying: $0) })
-        rewrite.hostRestoration = HostRestoration(service: settings.hostHeader, client: client, isSecure: settings.isServiceSecure)
+        guard let host = head.hostRange else { return rewrite }
+        rewrite.hostRestoration = context.settings.hostRestoration(in: response) { input.withSpan(host) { [UInt8](copying: $0) } }
         return rewrite
     }
 

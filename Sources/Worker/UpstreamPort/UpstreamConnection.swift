@@ -111,10 +111,16 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             permission = try tokens.authorise(head, bytes, endpoint: Array(endpoint.utf8), port.authentications)
             if let tenant, !tenant.access.admits(peer.ip) { throw TenantTable.notAllowed }
             if tenant?.isSuspended == true { throw TenantTable.suspended(status: 503) }
-            if let problem = WebSocketUpgrade.problem(head, bytes) { throw problem }
             // An HTTP proxy cuts quiet connections, and a data connection can't carry pings.
             return port.data.limits.isEnabled && Direct.names(head, bytes, .xPikoTransport, Direct.transport)
                 && HeadDigest.check(head, bytes) != .rewritten
+        }
+        let quotas = (permission?.quotas ?? []) + (tenant?.tunnelQuotas ?? [])
+        if let problem = withHeadBytes({ WebSocketUpgrade.problem(head, $0) }) {
+            if isLoginCheck {
+                responseEdits.fields += TunnelPreview.fields(for: self, endpoint: name, isDirect: isDirect && !quotas.limitStreams, port)
+            }
+            throw problem
         }
         if !port.admission.admitsTunnels, isStranded != true {
             if isStranded == nil, !port.admission.isDraining { return askWhetherStranded(name) }
@@ -124,7 +130,6 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             return respondError(HTTPError(status: 503, reason: "the listener has a tunnel here already; connect.redundancy needs another node"))
         }
         let hasPreambles = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.preambles) }
-        let quotas = (permission?.quotas ?? []) + (tenant?.tunnelQuotas ?? [])
         var terms = TunnelTerms(
             agent: isDirect && !quotas.limitStreams ? Random.bytes(DirectCredential.agentBytes) : nil, hasPreambles: hasPreambles,
             expiry: tokens.endsTunnels ? permission?.expiry : nil,
