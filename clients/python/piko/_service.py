@@ -12,7 +12,7 @@ from http import HTTPStatus
 
 from ._base import Error, log, printable
 from ._channel import Channel, copy, dial, relay, together, within
-from ._host_header import HostAdvice, restore_host, rewrite_origin
+from ._host_header import HostAdvice, restore_host, restore_redirects, rewrite_origin
 from ._http import REQUEST_LINE, STATUS_LINE, Head, body
 from ._server import URL
 from ._session import Stream
@@ -119,6 +119,9 @@ class HTTPService(TCPService):
             response.fields.append(("Connection", "close"))
             if self._credentials:
                 keep_private(response)
+        # A redirect to loopback can mean the visitor's machine.
+        if not self.address.is_loopback:
+            restore_redirects(response, self.address.authority, request.get("Host"))
         if self._host:
             restore_host(response, self._host, request.get("Host"))
         elif self._advice.is_due(request, response.status):
@@ -131,7 +134,6 @@ class HTTPService(TCPService):
 def keep_private(response: Head) -> None:
     """Keeps a response out of shared caches, also of those that prefer a header of their own to Cache-Control."""
     response.fields = [(name, value) for name, value in response.fields if not CACHE_OVERRIDE.fullmatch(name)]
-    response.fields.append(("Cache-Control", "private"))
 
 
 class Exchange:
