@@ -48,6 +48,7 @@ ON_ONE_TRANSPORT = {
     "test_events_failure_causes", "test_everything", "test_http_grpc", "test_http_h2", "test_http_host_header", "test_http_max_forwards",
     "test_orphans", "test_owners_usage", "test_routing_load_balancing", "test_security_rows", "test_service_manager", "test_status",
     "test_tenants", "test_tls", "test_tls_entrance", "test_tunnel_congestion_control", "test_udp_ports", "test_upgrade_tls",
+    "test_http_devices", "test_routing_postgres_owners",
 }
 
 
