@@ -14,7 +14,7 @@ LONG = bytes(range(256)) * 8192
 REFUSED = {
     OK + "Content-Length: 5\r\nContent-Length: 6\r\n\r\nhello": "more than one Content-Length, and they differ",
     OK + "Transfer-Encoding: gzip\r\n\r\nhello": "unknown transfer coding",
-    OK + "X : 1\r\nContent-Length: 5\r\n\r\nhello": "white space before the colon of a field",
+    OK + "Content-Length : 5\r\n\r\nhello": "malformed Content-Length or Transfer-Encoding field",
     "SSH-2.0-OpenSSH_9.2\r\n": "invalid status line",
 }
 

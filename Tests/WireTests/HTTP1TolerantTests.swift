@@ -22,6 +22,8 @@ private func field(_ lines: String, _ written: String) -> TolerantRow {
 }
 private func field(_ lines: String, refused reason: String) -> TolerantRow { refused("HTTP/1.1 200 OK\r\n\(lines)\r\n\r\n", reason) }
 
+private let badFraming = "malformed Content-Length or Transfer-Encoding field"
+
 /// Reads a head as a connection to a service does. Returns what is written of it for a client that asked with GET, and what is behind it.
 private func passOn(_ bytes: [UInt8], arrival: [Int]) -> (written: String, rest: String, reason: String)? {
     var parser = TidyHeadParser()
@@ -97,8 +99,15 @@ private func passOn(_ bytes: [UInt8], arrival: [Int]) -> (written: String, rest:
         field("Connection: \"a\", Keep Alive, X\r\nX: 1\r\nY: 2", "Y: 2"),
         field("X: a\u{0}b", refused: "control character in a field value"),
         field("X: a\r\n \u{0}", refused: "control character in a field value"),
-        field("X : 1", refused: "white space before the colon of a field"),
-        field("X", refused: "field line without a colon"), field(" X: 1", refused: "folded line before the first field"),
+        field("X : 1\r\nY\t :2\r\n 3", "X: 1\r\nY: 2   3"), field(" X: 1\r\nY: 2", "Y: 2"),
+        field("X: 1\r\nno colon\r\n more\r\n: a\r\nA B: c\r\nY: 2", "X: 1\r\nY: 2"), field("X:\r\nnone\r\n more", "X: "),
+        field("Vary : Content-Length", "Vary: Content-Length"),
+        field("Content-Length : 5", refused: badFraming), field("transfer-encoding\t: chunked", refused: badFraming),
+        field("Content-Length 5", refused: badFraming), field("Content Length: 5", refused: badFraming),
+        field(" Content-Length: 5", refused: badFraming), field("X\r\n Transfer-Encoding: chunked", refused: badFraming),
+        field("\u{b}Transfer-Encoding: chunked", refused: badFraming),
+        field("HTTP/1.1 404 Not Found", refused: "status line among the fields"),
+        field("X\rY: 1", refused: "control character in a field value"),
         field("X: 1\r\n \r\nY: 1", refused: "line of white space among the fields"),
         field("Content-Length:\r\n 5", refused: "invalid Content-Length field"),
         field("Content-Length: 5\r\n 5", refused: "folded Content-Length or Transfer-Encoding field"),

@@ -4,9 +4,23 @@
 public import PikoMemory
 
 extension Head {
+    /// The field of a service's line. Nil if the line continues the last field, or is dropped.
+    mutating func readLoosely(_ bytes: Span<UInt8>, _ line: Range<Int>) throws(HTTPError) -> FieldLine? {
+        if CharacterClass.isSpace(bytes[line.lowerBound]), let last = fields.last {
+            let endOfLast = PikoMemory.firstIndex(of: 0x0a, in: bytes, range: last.value.upperBound..<line.lowerBound)
+            if endOfLast + 1 == line.lowerBound {
+                try unfold(bytes, line, after: last)
+                return nil
+            }
+        }
+        if let field = try? FieldLine(bytes, line, isTolerant: true) { return field }
+        isLoose = true
+        hasDoubtfulFraming = true
+        return try SloppyLine.field(bytes, line)
+    }
+
     /// Joins a line that begins with white space to the field before it (RFC 9112 section 5.2).
-    mutating func unfold(_ bytes: Span<UInt8>, _ line: Range<Int>) throws(HTTPError) {
-        guard let last = fields.last else { throw .malformed("folded line before the first field") }
+    private mutating func unfold(_ bytes: Span<UInt8>, _ line: Range<Int>, after last: HeaderField) throws(HTTPError) {
         // Readers that know no folding would see another length.
         guard last.known != .contentLength, last.known != .transferEncoding else {
             throw .malformed("folded Content-Length or Transfer-Encoding field")
@@ -54,6 +68,8 @@ public struct TidyHeadParser: Sendable {
 
     private var parser: HeadParser
     private var looseHeads = 0
+    /// Whether a loose head has ruled out another exchange. Its tidy form may not show that.
+    private var endsConnection = false
     /// A loose head is whole: it and what follows are to be given to `tidy`, and the outcome to `parse`.
     public private(set) var isHolding = false
 
@@ -62,7 +78,11 @@ public struct TidyHeadParser: Sendable {
     /// As of `HeadParser`; never complete with a loose head.
     public mutating func parse(_ bytes: Span<UInt8>, into head: inout Head) throws(HTTPError) -> HeadParser.Progress {
         guard try parser.parse(bytes, into: &head) == .complete else { return .incomplete }
-        guard head.isLoose else { return .complete }
+        guard head.isLoose else {
+            if endsConnection { head.hasDoubtfulFraming = true }
+            return .complete
+        }
+        if head.hasDoubtfulFraming { endsConnection = true }
         looseHeads += 1
         guard looseHeads <= Self.looseHeadsMax else { throw HTTPError(status: 502, reason: "too many interim responses") }
         isHolding = true
@@ -78,6 +98,7 @@ public struct TidyHeadParser: Sendable {
     /// Begins another exchange, with these limits for its heads.
     public mutating func beginExchange(_ limits: HeadLimits) {
         looseHeads = 0
+        endsConnection = false
         parser.limits = limits
     }
 

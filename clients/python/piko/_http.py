@@ -11,6 +11,7 @@ from ._channel import Channel
 
 HEAD_BYTES_MAX = 256 * 1024
 FIELD = re.compile(r"([-!#$%&'*+.^_`|~0-9A-Za-z]+):([^\r\0]*)")
+SPACED_FIELD = re.compile(FIELD.pattern.replace("):(", r")[ \t]+:("))
 STATUS_LINE = re.compile(r"HTTP/1\.[01] ([0-9]{3})( [^\r]*)?")
 REQUEST_LINE = re.compile(r"[!-~]+ [^\0- ]+ HTTP/1\.[01]")
 CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,16})[ \t]*(;[^\r]*)?")
@@ -30,9 +31,10 @@ class Head:
         while line := await channel.read_line(room):
             room -= len(line)
             field = FIELD.fullmatch(line.decode("latin-1"))
-            if not field:
+            if not field and first_line is not STATUS_LINE:
                 raise Error("a header is malformed")
-            head.fields.append((field[1], field[2].strip(" \t")))
+            if field := field or _sloppy_field(line.decode("latin-1")):
+                head.fields.append((field[1], field[2].strip(" \t")))
         return head
 
     @property
@@ -66,6 +68,16 @@ class Head:
     def __bytes__(self) -> bytes:
         lines = [self.line, *(f"{name}: {value}" for name, value in self.fields), "", ""]
         return "\r\n".join(lines).encode("latin-1")
+
+
+def _sloppy_field(line: str) -> re.Match[str] | None:
+    """The field of a service's line with white space before its colon, or None to drop the line. It follows SloppyLine.swift."""
+    field = SPACED_FIELD.fullmatch(line)
+    letters = re.sub("[^a-z]", "", (field[1] if field else line).lower())
+    # A line that starts with white space would continue another one.
+    if re.search(r"contentlength|transferencoding", letters) or re.search(r"^[ \t]|^HTTP/|[\r\0]", line, re.IGNORECASE):
+        raise Error("a header is malformed")
+    return field
 
 
 async def body(channel: Channel, head: Head, *, is_request: bool = False) -> AsyncIterator[bytes]:
