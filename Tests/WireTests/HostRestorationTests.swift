@@ -12,6 +12,7 @@ import Testing
         var seen: String
         var service = "localhost:3000"
         var isSecure = false
+        var address = ""
     }
 
     static let rows: [Row] = [
@@ -29,6 +30,19 @@ import Testing
         Row(field: .location, sent: "http://app.test/x", seen: "http://shop.example.com:8000/x", service: "app.test", isSecure: true),
         Row(field: .location, sent: "http://[::1]:3000/x", seen: "//shop.example.com:8000/x", service: "[::1]:3000"),
         Row(field: .location, sent: "", seen: ""),
+        Row(field: .location, sent: "http://cam:80/x", seen: "//shop.example.com:8000/x", service: "cam"),
+        Row(field: .location, sent: "http://cam/x", seen: "//shop.example.com:8000/x", service: "cam:80"),
+        Row(field: .location, sent: "https://cam:0443/x", seen: "//shop.example.com:8000/x", service: "cam", isSecure: true),
+        Row(field: .location, sent: "http://cam:99999/x", seen: "http://cam:99999/x", service: "cam"),
+        Row(field: .location, sent: "http://10.0.0.7:80/x", seen: "//shop.example.com:8000/x", service: "", address: "10.0.0.7"),
+        Row(field: .location, sent: "http://10.0.0.7/x", seen: "//shop.example.com:8000/x", address: "10.0.0.7"),
+        Row(field: .location, sent: "http://10.0.0.7:81/x", seen: "http://10.0.0.7:81/x", service: "", address: "10.0.0.7"),
+        Row(field: .refresh, sent: "0; URL=http://localhost:3000/x", seen: "0; URL=//shop.example.com:8000/x"),
+        Row(field: .refresh, sent: "1.5,url = 'http://localhost:3000'", seen: "1.5,url = '//shop.example.com:8000'"),
+        Row(field: .refresh, sent: "3;http://localhost:3000/", seen: "3;//shop.example.com:8000/"),
+        Row(field: .refresh, sent: "0; url=/?to=http://localhost:3000/", seen: "0; url=/?to=http://localhost:3000/"),
+        Row(field: .refresh, sent: "5", seen: "5"),
+        Row(field: .refresh, sent: "5; url='", seen: "5; url='"),
         Row(field: .setCookie, sent: "a=b; Path=/; Secure", seen: "a=b; Path=/; Secure"),
         Row(field: .setCookie, sent: "a=b; Domain=localhost; Path=/", seen: "a=b; Domain=shop.example.com; Path=/"),
         Row(field: .setCookie, sent: "a=b;domain=.LOCALHOST", seen: "a=b;domain=.shop.example.com"),
@@ -39,7 +53,8 @@ import Testing
 
     @Test(arguments: rows) func restores(_ row: Row) {
         let restoration = HostRestoration(
-            service: Array(row.service.utf8), client: Array("shop.example.com:8000".utf8), isSecure: row.isSecure)
+            service: Array(row.service.utf8), address: Array(row.address.utf8), client: Array("shop.example.com:8000".utf8),
+            isSecure: row.isSecure)
         var output = ByteBuffer()
         restoration.write(row.field, Array(row.sent.utf8).span, into: &output)
         #expect(String(decoding: [UInt8](copying: output.span), as: UTF8.self) == row.seen)

@@ -81,6 +81,10 @@ final class ListenerSet {
         var isDraining = false
         /// Whether it may carry visitors whom its endpoint now refuses.
         var isTooLax = false
+        /// Whether no listener has taken its place, or that of its successor.
+        var isRemoved = false
+        /// When its remaining connections are closed. Later reloads can only bring it forward.
+        var deadline = Instant.never
         /// The end of the wait, then of the drain.
         var timer: CallbackTimer?
 
@@ -278,15 +282,16 @@ final class ListenerSet {
             old[index].group.announceStop()
             leave(old[index], nil)
         }
-        shortenDrains(for: fresh)
+        shortenDrains(for: fresh, removed: Set(plan.removed.map { old[$0].group.id }))
     }
 
-    /// Also covers the listeners that earlier reloads have replaced.
-    private func shortenDrains(for fresh: [Entry]) {
+    /// Also covers the listeners that earlier reloads have replaced. They have their successor's ID.
+    private func shortenDrains(for fresh: [Entry], removed: Set<UInt64>) {
         let successors = Dictionary(grouping: fresh, by: \.endpoint)
         for one in leaving.values where !one.isTooLax {
             one.isTooLax = successors[one.entry.endpoint]?.allSatisfy { $0.guards.areStricter(than: one.entry.guards) } == true
-            if one.isTooLax, one.isDraining { limitDrain(of: one) }
+            if removed.contains(one.entry.group.id) { one.isRemoved = true }
+            if one.isTooLax || one.isRemoved, one.isDraining { limitDrain(of: one) }
         }
     }
 
@@ -303,6 +308,8 @@ final class ListenerSet {
             one.isHeld = false
             one.timer?.cancel()
             if !isReplaced { one.entry.group.announceStop() }
+            // An upgrade must not prolong access that a reload has withdrawn.
+            if one.isTooLax || one.isRemoved { limitDrain(of: one) }
             one.entry.stop()
         }
         tellIfFinished()
@@ -450,12 +457,16 @@ final class ListenerSet {
 
     private func limitDrain(of one: Leaving) {
         one.timer?.cancel()
-        guard one.isTooLax || config.drainTimeout > .zero else { return }
+        let now = context.loop.now
+        if config.drainTimeout > .zero { one.deadline = min(one.deadline, now + config.drainTimeout) }
+        if one.isRemoved { one.deadline = min(one.deadline, now + config.gracePeriod) }
+        if one.isTooLax { one.deadline = min(one.deadline, now + Self.shortDrain) }
+        guard one.deadline != .never else { return }
         one.timer = CallbackTimer(context.loop) { [unowned self, unowned one] in
             self.context.logger.warn(.main, "closing the remaining connections") { $0.field("endpoint-id", one.entry.endpoint) }
             one.entry.abandon()
         }
-        one.timer?.schedule(after: one.isTooLax ? Self.shortDrain : config.drainTimeout)
+        one.timer?.schedule(at: one.deadline)
     }
 
     private func drain(_ one: Leaving) {
@@ -542,6 +553,8 @@ extension HTTPServiceSettings {
         let rewrites = listener.hostHeader.lowercased() == ListenerConfig.hostOfService
         hostHeader = rewrites ? listener.address.hostField : listener.hostHeader
         origin = rewrites ? OriginRewrite(host: hostHeader, isSecure: listener.address.isSecure, pathPrefix: pathPrefix) : nil
+        // A redirect to loopback can mean the visitor's machine, as after a login for a command-line program.
+        serviceAddress = AddressText.isLoopback(listener.address.host.lowercased()) ? "" : listener.address.hostField
         // Development servers accept only these names.
         suggestsRewrite = hostHeader.isEmpty && ["localhost", "127.0.0.1", "::1"].contains(listener.address.host)
         // A Unix socket has no name that a service could expect.

@@ -143,12 +143,12 @@ public struct AgentConfig: Configuration {
             + [
                 Setting(
                     "grace_period", \.gracePeriod, check: Rule.positive,
-                    "How long running requests may take to finish after SIGTERM."),
+                    "How long requests and connections may take to finish after SIGTERM, or after a reload removes their listener."),
                 Setting(
                     "reload.drain_timeout", \.drainTimeout, check: Rule.notNegative,
                     """
                     How long requests and connections may take to finish after a reload changes or removes their listener, or after \
-                    an upgrade. 0 means no limit.
+                    an upgrade. 0 means no limit. A removed listener gets grace_period at most.
                     """),
                 Setting(
                     "reload.revert_after", \.revertAfter, check: Rule.notNegative,

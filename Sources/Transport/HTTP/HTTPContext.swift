@@ -58,6 +58,8 @@ public struct HTTPSettings: Sendable {
     public var makesTraces = false
     /// The `Host` of every forwarded request; empty: as it came.
     public var hostHeader: [UInt8] = []
+    /// The service's own host and port, if redirects to them must lead to the client's `Host` instead.
+    public var serviceAddress: [UInt8] = []
     /// The `Host` of a forwarded request that came with none, or with an empty one.
     public var missingHost: [UInt8] = []
     /// Whether the service is spoken to over TLS.
@@ -66,6 +68,18 @@ public struct HTTPSettings: Sendable {
     public var targetPrefix: [UInt8] = []
 
     public init() {}
+
+    /// What the client's `Host` replaces in a response. Nil if nothing does.
+    func hostRestoration(in response: Head, client: () -> [UInt8]) -> HostRestoration? {
+        let isRedirect = response.contains(.location) || response.contains(.refresh)
+        guard !hostHeader.isEmpty || isRedirect && !serviceAddress.isEmpty else { return nil }
+        return HostRestoration(service: hostHeader, address: serviceAddress, client: client(), isSecure: isServiceSecure)
+    }
+}
+
+extension Duration {
+    /// A time limit in which zero means none, for code that always sets a timer.
+    package var orUnlimited: Duration { self == .zero ? .seconds(10 * 365 * 86_400) : self }
 }
 
 /// For whom a request is written.

@@ -72,7 +72,7 @@ public struct ResponseRewrite: Sendable {
     public var connection = ConnectionMode.keepAlive
     /// How the body will be sent; with `none`, a Content-Length that only describes (HEAD, 304) is kept.
     public var framing = BodyFraming.none
-    /// For a service that got another `Host` than the client sent.
+    /// For a service that names a host which the client can't use.
     public var hostRestoration: HostRestoration?
     /// For a service behind a route that strips its path.
     public var strippedPrefix: StrippedPrefix?
@@ -168,7 +168,7 @@ public enum HeadWriter {
             // A word between nodes, which no service may say.
             case .contentLength, .xPikoNode: false
             case .xPikoCause: rewrite.keepsCause && !field.isConnectionNamed
-            case .location, .setCookie:
+            case .location, .refresh, .setCookie:
                 !restores && !field.isConnectionNamed && !rewrite.droppedCookies.contains(field.name.lowerBound)
             case .upgrade: rewrite.connection == .upgrade
             default: !field.isConnectionNamed && !field.known.isHopByHop
@@ -195,8 +195,10 @@ public enum HeadWriter {
             output.append(": ")
             if let host = rewrite.hostRestoration {
                 host.write(field.known, bytes.extracting(field.value), into: &output)
-            } else if let prefix = rewrite.strippedPrefix {
+            } else if let prefix = rewrite.strippedPrefix, field.known != .refresh {
                 prefix.write(field.known, bytes.extracting(field.value), into: &output)
+            } else {
+                output.append(bytes.extracting(field.value))
             }
             output.append("\r\n")
         }

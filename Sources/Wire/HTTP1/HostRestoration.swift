@@ -1,4 +1,5 @@
 // A service that got another `Host` than the client sent names that host in redirects and cookies, where the client can't use it.
+// Many devices name their own address in redirects, whatever `Host` they got.
 // This changes such fields back. Pure: a field's value goes in, its new value comes out.
 //
 // A redirect keeps its path and changes its authority. Its scheme is left out when it is the one that the service is spoken to with: the
@@ -6,53 +7,81 @@
 
 internal import PikoMemory
 
-/// The host that a service was told, and the one that the client asked for.
+/// The hosts by which a service knows itself, and the one that the client asked for.
 public struct HostRestoration: Sendable {
-    /// What the service got as `Host`.
-    private let service: HostAndPort
+    /// What the service got as `Host`, if that was not the client's.
+    private let service: HostAndPort?
+    private let address: HostAndPort?
     /// What the client sent as `Host`.
     private let client: [UInt8]
     private let isSecure: Bool
 
-    /// `isSecure`: the service is spoken to over TLS.
-    public init(service: [UInt8], client: [UInt8], isSecure: Bool) {
-        self.service = HostAndPort(service.span)
+    /// `address`: where the service listens. It and `service` may be empty. `isSecure`: the service is spoken to over TLS.
+    public init(service: [UInt8], address: [UInt8] = [], client: [UInt8], isSecure: Bool) {
+        self.service = service.isEmpty ? nil : HostAndPort(service.span)
+        self.address = address.isEmpty ? nil : HostAndPort(address.span)
         self.client = client
         self.isSecure = isSecure
     }
 
     /// Whether a field of that name may name the host.
-    static func concerns(_ field: KnownHeader) -> Bool { field == .location || field == .setCookie }
+    static func concerns(_ field: KnownHeader) -> Bool { field == .location || field == .refresh || field == .setCookie }
 
     /// Appends the field's value as the client should see it.
     func write(_ field: KnownHeader, _ value: Span<UInt8>, into output: inout ByteBuffer) {
         switch field {
         case .location: writeLocation(value, into: &output)
+        case .refresh: writeRefresh(value, into: &output)
         case .setCookie: writeCookie(value, into: &output)
         default: output.append(value)
         }
     }
 
     private func writeLocation(_ value: Span<UInt8>, into output: inout ByteBuffer) {
-        guard let url = AbsoluteURL(value) else {
-            output.append(value)
-            return
-        }
+        guard !client.isEmpty, let url = AbsoluteURL(value) else { return output.append(value) }
         let named = HostAndPort(value.extracting(url.authority))
-        let isOwnScheme = url.isSecure.map { $0 == isSecure } ?? true
-        // A redirect to the other scheme names that scheme's own port, not the one of the service.
-        guard named.host == service.host, named.port == service.port || !isOwnScheme && named.port.isEmpty else {
-            output.append(value)
-            return
+        let namesTLS = url.isSecure ?? isSecure
+        guard leads(named, withTLS: namesTLS, to: service) || leads(named, withTLS: namesTLS, to: address) else {
+            return output.append(value)
         }
-        if !isOwnScheme { output.append(value.extracting(0..<url.authority.lowerBound - 2)) }
+        if namesTLS != isSecure { output.append(value.extracting(0..<url.authority.lowerBound - 2)) }
         output.append("//")
         output.append(client.span)
         output.append(value.extracting(url.authority.upperBound..<value.count))
     }
 
+    private func leads(_ named: HostAndPort, withTLS: Bool, to own: HostAndPort?) -> Bool {
+        guard let own, named.host == own.host else { return false }
+        let port = named.port(isSecure: withTLS)
+        if port == own.port(isSecure: isSecure) { return true }
+        // A redirect to the other scheme names that scheme's own port, not the one of the service.
+        return withTLS != isSecure && port == HostAndPort.usualPort(isSecure: withTLS)
+    }
+
+    private func writeRefresh(_ value: Span<UInt8>, into output: inout ByteBuffer) {
+        let url = Self.url(inRefresh: value)
+        output.append(value.extracting(0..<url.lowerBound))
+        writeLocation(value.extracting(url), into: &output)
+        output.append(value.extracting(url.upperBound..<value.count))
+    }
+
+    /// Where the URL lies in `5; url='URL'`. Browsers need neither the `url=` nor the quotes.
+    private static func url(inRefresh value: Span<UInt8>) -> Range<Int> {
+        var start = 0
+        func skip(_ characters: String) {
+            while start < value.count, characters.utf8.contains(value[start]) { start += 1 }
+        }
+        skip("0123456789.;, \t")
+        if equalsIgnoringCase(value, (start..<value.count).prefix(3), "url") {
+            start += 3
+            skip("= \t")
+        }
+        guard start < value.count, "'\"".utf8.contains(value[start]) else { return start..<value.count }
+        return start + 1..<firstIndex(of: value[start], in: value, range: start + 1..<value.count)
+    }
+
     private func writeCookie(_ value: Span<UInt8>, into output: inout ByteBuffer) {
-        guard let domain = Self.domain(of: value), HostAndPort(value.extracting(domain)).host == service.host else {
+        guard let service, let domain = Self.domain(of: value), HostAndPort(value.extracting(domain)).host == service.host else {
             output.append(value)
             return
         }
@@ -114,15 +143,14 @@ struct AbsoluteURL {
     /// Whether `url`, from which this was made, has the host and port of a Host header.
     func names(_ host: Span<UInt8>, in url: Span<UInt8>) -> Bool {
         let (own, other) = (HostAndPort(url.extracting(authority)), HostAndPort(host))
-        let usual = Array((isSecure == true ? "443" : "80").utf8)
-        return own.host == other.host && (own.port.isEmpty ? usual : own.port) == (other.port.isEmpty ? usual : other.port)
+        return own.host == other.host && own.port(isSecure: isSecure == true) == other.port(isSecure: isSecure == true)
     }
 }
 
-/// An authority's parts, for comparing: the host in lower case, the port as it was written, empty when there is none.
+/// An authority's parts, for comparing: the host in lower case, and the port.
 private struct HostAndPort: Sendable {
     var host: [UInt8] = []
-    var port: [UInt8] = []
+    private var portText: [UInt8] = []
 
     init(_ text: Span<UInt8>) {
         var colon = text.count
@@ -136,6 +164,13 @@ private struct HostAndPort: Sendable {
             }
         }
         host = CookieDomain.normalised(text.extracting(0..<colon))
-        for index in min(colon + 1, text.count)..<text.count { port.append(text[index]) }
+        for index in min(colon + 1, text.count)..<text.count { portText.append(text[index]) }
+    }
+
+    static func usualPort(isSecure: Bool) -> UInt16 { isSecure ? 443 : 80 }
+
+    /// Nil if the text is no port.
+    func port(isSecure: Bool) -> UInt16? {
+        portText.isEmpty ? Self.usualPort(isSecure: isSecure) : UInt16(String(decoding: portText, as: UTF8.self))
     }
 }

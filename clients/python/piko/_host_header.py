@@ -54,14 +54,23 @@ def rewrite_origin(request: Head, service_host: str) -> None:
             request.replace(name, f"http://{service_host}{match.string[match.end():]}")
 
 
+def restore_redirects(response: Head, service_host: str, public_host: str) -> None:
+    """Keeps redirects at the public address."""
+    name, port = re.findall(r"^(.*?)(?::([0-9]+))?$", service_host)[0]
+    own_port = f":0*{port}" if port and int(port) != 80 else "(?::0*80)?"
+    url = rf"(?:https?:)?//{re.escape(name)}{own_port}(?=[/?#'\"]|$)"
+    before_url = {"location": "", "refresh": r"[0-9.;, \t]*(?:url[= \t]*)?['\"]?"}
+    for index, (key, value) in enumerate(response.fields):
+        if key.lower() in before_url and (found := re.match(f"({before_url[key.lower()]}){url}", value, re.IGNORECASE)):
+            # Without a scheme, the visitor keeps its own.
+            response.fields[index] = (key, f"{found[1]}//{public_host}{value[found.end():]}")
+
+
 def restore_host(response: Head, service_host: str, public_host: str) -> None:
     """Keeps redirects and cookies at the public address."""
-    origin = re.compile(f"^(https?:)?//{re.escape(service_host)}(?=[/?#]|$)", re.IGNORECASE)
+    restore_redirects(response, service_host, public_host)
     name = re.sub(r":[0-9]+$", "", service_host)
     domain = re.compile(rf";\s*domain=\.?{re.escape(name)}\s*(?=;|$)", re.IGNORECASE)
     for index, (key, value) in enumerate(response.fields):
-        if key.lower() == "location":
-            # Without a scheme, the visitor keeps its own.
-            response.fields[index] = (key, origin.sub(lambda _: f"//{public_host}", value))
-        elif key.lower() == "set-cookie":
+        if key.lower() == "set-cookie":
             response.fields[index] = (key, domain.sub("", value))
