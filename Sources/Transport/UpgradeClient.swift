@@ -115,6 +115,16 @@ public struct Upgraded {
 }
 
 extension UpgradeClient {
+    /// What a refusal says that a tunnel would have been granted. Nil if it says nothing.
+    package var preview: Upgraded? {
+        guard isRefused, head.contains(.xPikoTransport) else { return nil }
+        var preview = Upgraded(carrier: .raw(channel, leftover: []))
+        input.withSpan(0..<head.length) { readGrant($0, into: &preview) }
+        // A real tunnel gets a credential with its pool.
+        if preview.pool != nil { preview.credential = "" }
+        return preview
+    }
+
     /// What the answer said the time is, in the words of its Date field; nil: nothing.
     public var answerDate: String? {
         guard head.length > 0, let value = head.firstValue(of: .date), value.count <= 64 else { return nil }

@@ -10,7 +10,7 @@ import pytest
 
 import abilities
 from peer import agent as agents
-from peer.http1 import request, wait_until
+from peer.http1 import request
 from programs import BIN, SLOW, Node, become
 from support.certificates import certificates, port_tls  # noqa: F401
 from support.confinement import is_sanitized
@@ -49,9 +49,16 @@ def test_agent_and_all_is_well(plain, service, endpoint, transport, found):
     assert "status 200" in result[f"{endpoint}: service HTTP"]["found"]
     for name in ("DNS", "TCP", f"{endpoint}: upgrade", f"{endpoint}: session"):
         assert result[name]["time_ms"] >= 0
-    wait_until(lambda: endpoint.encode() not in request(plain.admin, target="/status/upstream/endpoints", host="admin").body, 10 * SLOW,
-               "the endpoint is free again")
+    assert endpoint.encode() not in request(plain.admin, target="/status/upstream/endpoints", host="admin").body
+    assert "echoed" in result[f"{endpoint}: session"]["found"] and not plain.logged(**{"endpoint-id": endpoint})
     assert [seen.method for seen in recorder.requests] == ["HEAD"], "no other request reached the service"
+
+
+def test_agent_opens_no_tunnel_at_the_original_server(python_server, service, endpoint):
+    server = python_server()
+    result = agent("http://{}:{}".format(*server.upstream_address), endpoint, service().port)
+    assert result[f"{endpoint}: session"]["result"] == "skipped" and not server.tunnels.get(endpoint)
+    assert server.violations.pop().startswith("handshake version"), "the trial asks for an outdated version on purpose"
 
 
 def test_agent_at_the_wrong_port(plain, service, endpoint):

@@ -1,7 +1,6 @@
 // `piko agent diagnose`: the way that the agent would go, step by step, and for each listener its service.
 //
-// The tunnel that an upgrade gives registers the endpoint at the server, so go-away is said on it at once, with a ping behind it whose
-// answer says that the server has heard. Requests that came before are refused on their streams.
+// It never registers an endpoint, because a tunnel would get visitors' requests. A `TrialUpgrade` and the server's echo take its place.
 
 internal import PikoBase
 internal import PikoConfig
@@ -16,7 +15,7 @@ internal import PikoWire
 final class AgentDiagnosis {
     private let config: AgentConfig
     private let environment: ProxyEnvironment
-    private let registers: Bool
+    private let checksTunnels: Bool
     private let probe: Probe
     private let context: ProgramContext
     private var report = Diagnosis()
@@ -35,11 +34,11 @@ final class AgentDiagnosis {
     private static let packetBytes = 1_500
     private static let smallMTU = "the path may drop large packets: lower this machine's MTU, or set net.ipv4.tcp_mtu_probing=1"
 
-    init(_ config: AgentConfig, environment: ProxyEnvironment, registers: Bool) throws(ProgramError) {
+    init(_ config: AgentConfig, environment: ProxyEnvironment, checksTunnels: Bool) throws(ProgramError) {
         self.config = config
         url = config.connect.url
         self.environment = environment
-        self.registers = registers
+        self.checksTunnels = checksTunnels
         context = try ProgramContext(backend: config.ioBackend, log: config.log)
         // Nobody waits half a minute for each step.
         probe = Probe(context: context, limit: min(config.connect.timeout, .seconds(10)))
@@ -59,7 +58,7 @@ final class AgentDiagnosis {
         do {
             let config = try AgentConfig(invocation, environment: variables, read: FileContents.read)
             let diagnosis = try AgentDiagnosis(
-                config, environment: ProxyEnvironment(variables), registers: !invocation.isWithoutRegistration)
+                config, environment: ProxyEnvironment(variables), checksTunnels: !invocation.isWithoutRegistration)
             report = diagnosis.run()
             if let hint = UnusedLogin.hint(invocation, config, environment: variables) { report.add("login", .note, "not used", hint: hint) }
         } catch {
@@ -110,29 +109,50 @@ final class AgentDiagnosis {
             if config.device.enrols, connection != nil { why = "only the running agent has a token; see its log, or piko fleet diagnose" }
             return skip(steps.isEmpty ? [prefix + "server"] : steps, why)
         }
-        guard registers, !steps.isEmpty else {
-            askWithoutRegistering(channel, early)
+        guard checksTunnels, !steps.isEmpty else {
+            _ = add(prefix + "server") { tryUpgrade(trialRequest(config.listeners.first?.endpointID), channel, early) }
             return skip(steps, "--no-register")
         }
         for listener in config.listeners {
-            register(listener, connection ?? reachAgain())
+            lookAtTunnel(listener, connection ?? reachAgain())
             connection = nil
         }
     }
 
-    private func askWithoutRegistering(_ channel: Channel, _ early: [UInt8]) {
-        var request = TrialUpgrade.request(to: url, endpoint: config.listeners.first?.endpointID, token: token)
+    private func trialRequest(_ endpoint: String?) -> UpgradeRequest {
+        var request = TrialUpgrade.request(to: url, endpoint: endpoint, token: token)
         request.fields += credentialFields
-        add(prefix + "server") {
-            let (answer, date) = probe.upgrade(channel, early: early, request)
-            if let date { compareClocks(date) }
-            guard case .failure(let failure) = answer else {
-                probe.close(channel)
-                return ((), .note, "a proxy in front of the server accepted the upgrade itself", "")
-            }
-            let (verdict, found, hint) = TrialUpgrade.judge(failure, token: token)
-            return ((), verdict, found, hint)
+        return request
+    }
+
+    /// The answer is nil unless the server admits the agent.
+    private func tryUpgrade(
+        _ request: UpgradeRequest, _ channel: Channel, _ early: [UInt8]
+    ) -> (Probe.Answer?, Diagnosis.Verdict, String, String) {
+        var large = request
+        large.fields.append("x-piko-padding: \(String(repeating: "x", count: Self.packetBytes))")
+        channel.setNoDelay()
+        let started = SystemClock.now
+        var answer = probe.upgrade(channel, early: early, large)
+        var lostLargeRequest = false
+        // The server's time limit may end the wait before ours does.
+        if case .failure(let failure) = answer.result, (failure.status ?? 408) == 408, SystemClock.now - started > probe.limit / 2,
+            let (again, early) = reachAgain()
+        {
+            answer = probe.upgrade(again, early: early, request)
+            lostLargeRequest = true
+            if case .success = answer.result { probe.close(again) }
         }
+        if let date = answer.date { compareClocks(date) }
+        guard case .failure(let failure) = answer.result else {
+            probe.close(channel)
+            return (nil, .note, "a proxy in front of the server accepted the upgrade itself", "")
+        }
+        let (verdict, found, hint) = TrialUpgrade.judge(failure, token: token)
+        if verdict != .fail, lostLargeRequest {
+            return (answer, .warn, "the server accepted a small request, but did not answer a large one", Self.smallMTU)
+        }
+        return (verdict == .ok ? answer : nil, verdict, found, hint)
     }
 
     private var credentialFields: [String] {
@@ -297,56 +317,42 @@ final class AgentDiagnosis {
         ["upgrade", "transport", "session"].map { "\(prefix)\(listener.endpointID): \($0)" }
     }
 
-    private func register(_ listener: ListenerConfig, _ connection: (Channel, [UInt8])?) {
+    private func lookAtTunnel(_ listener: ListenerConfig, _ connection: (Channel, [UInt8])?) {
         let names = tunnelSteps(listener)
         guard let (channel, early) = connection else {
             report.add(names[0], .fail, "the server can't be reached any more")
             return skip(Array(names.dropFirst()), "there is no tunnel")
         }
-        let upgraded = add(names[0]) { upgrade(listener, channel, early) }
-        guard let upgraded else { return skip(Array(names.dropFirst()), "there is no tunnel") }
-        judge(upgraded, names[1])
-        if listener.protocol != .udp { judgeSplicing(upgraded, listener) }
-        guard case .webSocket(let carrier) = upgraded.carrier else { return }
-        let started = SystemClock.now
-        let (time, refused) = probe.leave(carrier)
-        let more = refused == 0 ? "" : "; \(refused) requests came meanwhile and were refused"
-        if let time {
-            report.add(names[2], .ok, "the server answered a ping in \(Diagnosis.milliseconds(time)) ms; the tunnel is closed\(more)", time: time)
-        } else {
-            report.add(
-                names[2], .fail, "the server did not answer a ping on the session: timed out\(more)",
-                hint: "a proxy passes the upgrade but not the data after it; turn off its buffering and enable WebSockets",
-                time: SystemClock.now - started)
-        }
-    }
-
-    private func upgrade(
-        _ listener: ListenerConfig, _ channel: Channel, _ early: [UInt8], isLarge: Bool = true
-    ) -> (Upgraded?, Diagnosis.Verdict, String, String) {
-        var request = UpgradeRequest(
-            target: "\(url.pathPrefix)/piko/v1/upstream/\(listener.endpointID)", host: url.authority, webSocket: true)
+        var request = trialRequest(listener.endpointID)
         if config.connect.transport != .mux { request.fields.append("x-piko-transport: \(Direct.transport)") }
-        request.fields += credentialFields
         if listener.isZeroCopy, let offer = ZeroCopyOffer.field(on: channel) { request.fields.append(offer) }
         request.hasDigest = config.connect.transport == .auto
-        if isLarge { request.fields.append("x-piko-padding: \(String(repeating: "x", count: Self.packetBytes))") }
-        channel.setNoDelay()
-        let started = SystemClock.now
-        let (answer, date) = probe.upgrade(channel, early: early, request)
-        if let date { compareClocks(date) }
-        switch answer {
-        case .success(let upgraded) where !isLarge:
-            return (upgraded, .warn, "the server accepted a small request, but did not answer a large one", Self.smallMTU)
-        case .success(let upgraded): return (upgraded, .ok, "the server accepted the tunnel", "")
-        case .failure(let failure):
-            // The server's time limit may end the wait before ours does.
-            let wasLost = (failure.status ?? 408) == 408 && SystemClock.now - started > probe.limit / 2
-            if wasLost, isLarge, let (again, early) = reachAgain() {
-                return upgrade(listener, again, early, isLarge: false)
-            }
-            let text = Invite.explain(failure.text, token: token)
-            return (nil, .fail, text, UpgradeHints.hint(.upstream, status: failure.status, message: text) ?? "")
+        guard let answer = add(names[0], { tryUpgrade(request, channel, early) }) else {
+            return skip(Array(names.dropFirst()), "the server did not confirm the upgrade")
+        }
+        if let preview = answer.preview {
+            judge(preview, names[1])
+            if listener.protocol != .udp { judgeSplicing(preview, listener) }
+        } else {
+            skip([names[1]], "the server is older than 0.12.0, or a proxy drops X-Piko-Transport; the agent's log names the transport")
+        }
+        add(names[2], askForEcho)
+    }
+
+    private func askForEcho() -> ((), Diagnosis.Verdict, String, String) {
+        guard let (channel, early) = reachAgain() else { return ((), .fail, "the server can't be reached any more", "") }
+        var request = UpgradeRequest(
+            target: "\(url.pathPrefix)/piko/v1/upstream/_probe", host: url.authority, raw: Direct.echoProtocol, webSocket: false)
+        request.fields = credentialFields
+        guard case .success = probe.upgrade(channel, early: early, request).result else {
+            return ((), .skipped, "the server, or a proxy in front of it, offers no echo", "")
+        }
+        switch probe.echoes(channel) {
+        case true?: return ((), .ok, "the server echoed the data after an upgrade", "")
+        case false?: return ((), .note, "a proxy ended the echo; it may carry only WebSockets, which is enough", "")
+        case nil:
+            let hint = "a proxy passes the upgrade but not the data after it; turn off its buffering and enable WebSockets"
+            return ((), .fail, "the server's echo did not arrive: timed out", hint)
         }
     }
 
@@ -375,7 +381,7 @@ final class AgentDiagnosis {
         case (.auto, false):
             report.add(
                 name, .note,
-                "mux: the server does not offer direct (upstream.direct.enabled is false there, it is another version, or a proxy drops X-Piko-Transport)")
+                "mux: the server does not offer direct (upstream.direct.enabled is false there, a quota limits streams, or a proxy drops X-Piko-Transport)")
         }
     }
 

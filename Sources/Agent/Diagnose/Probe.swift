@@ -3,6 +3,7 @@
 
 internal import PikoBase
 internal import PikoCrypto
+internal import PikoMemory
 internal import PikoReactor
 internal import PikoTransport
 internal import PikoTunnels
@@ -116,27 +117,33 @@ struct Probe {
         return result
     }
 
-    /// What the server said to an upgrade, and what its clock said; nil: it does not say.
-    func upgrade(_ channel: Channel, early: [UInt8], _ request: UpgradeRequest) -> (Result<Upgraded, UpgradeFailure>, date: Int64?) {
-        var answer: Result<Upgraded, UpgradeFailure>?
-        let client = UpgradeClient(
-            context.loop, over: channel, isConnected: true, early: early, request: request, timeout: limit
-        ) { answer = $0 }
-        wait(limit + .seconds(1)) { answer != nil }
-        let date = client.answerDate.flatMap(HTTPDate.seconds)
-        return (answer ?? .failure(.timeout), date)
+    /// What the server said to an upgrade.
+    struct Answer {
+        let result: Result<Upgraded, UpgradeFailure>
+        /// The server's time, if it says so.
+        let date: Int64?
+        let preview: Upgraded?
     }
 
-    /// Says go-away on a session, with a ping behind it: the time to the answer, and how many streams came meanwhile, which are refused.
-    func leave(_ carrier: WebSocketChannel) -> (time: Duration?, refused: Int) {
-        let user = LeavingSession()
-        let started = SystemClock.now
-        let mux = MuxSession(context.loop, carrier: carrier, role: .client, delegate: user)
-        mux.goAway(acceptingLate: true)
-        wait(min(limit, .seconds(10))) { user.heardAt != nil || user.hasEnded }
-        mux.close()
-        settle()
-        return (user.heardAt.map { $0 - started }, user.refused)
+    func upgrade(_ channel: Channel, early: [UInt8], _ request: UpgradeRequest) -> Answer {
+        var result: Result<Upgraded, UpgradeFailure>?
+        let client = UpgradeClient(
+            context.loop, over: channel, isConnected: true, early: early, request: request, timeout: limit
+        ) { result = $0 }
+        wait(limit + .seconds(1)) { result != nil }
+        return Answer(result: result ?? .failure(.timeout), date: client.answerDate.flatMap(HTTPDate.seconds), preview: client.preview)
+    }
+
+    /// Sends a few bytes on an upgraded connection, and closes it. Returns whether they came back; nil if nothing happened in time.
+    func echoes(_ channel: Channel) -> Bool? {
+        let echo = Echo()
+        channel.delegate = echo
+        channel.resumeReading()
+        let frame = echo.sent
+        channel.write(frame.span)
+        wait(min(limit, .seconds(5))) { echo.isWhole != nil }
+        close(channel)
+        return echo.isWhole
     }
 
     /// The status of `HEAD` at the path: nil and why there is none.
@@ -242,18 +249,20 @@ private final class ProbeSocket: ChannelDelegate {
     }
 }
 
-/// A session that ends as soon as it has begun.
-private final class LeavingSession: MuxSessionDelegate {
-    private(set) var heardAt: Instant?
-    private(set) var hasEnded = false
-    private(set) var refused = 0
+/// Reads the server's echo.
+private final class Echo: ChannelDelegate {
+    /// A WebSocket frame, because a session needs no more of the path.
+    let sent: [UInt8] = [0x82, 0x84, 0, 0, 0, 0] + "PIKO".utf8
+    private var received: [UInt8] = []
+    private(set) var isWhole: Bool?
 
-    override func session(_ session: MuxSession, accepted channel: YamuxChannel) {
-        refused += 1
-        channel.abort()
+    override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
+        guard isWhole == nil else { return }
+        received += [UInt8](copying: bytes.span)
+        if received.count >= sent.count || !sent.starts(with: received) { isWhole = received == sent }
     }
 
-    override func sessionHeardGoAway(_ session: MuxSession) { heardAt = SystemClock.now }
+    override func channelEnded(_ channel: Channel) { isWhole = isWhole ?? false }
 
-    override func sessionEnded(_ session: MuxSession, error: ChannelError?) { hasEnded = true }
+    override func channelFailed(_ channel: Channel, error: ChannelError) { channelEnded(channel) }
 }

@@ -33,7 +33,7 @@ package enum CommonFlags {
         name: "output", placeholder: "table|json", defaultText: "table", help: "The output format.")
     package static let noRegister = FlagSpec(
         name: "no-register", placeholder: "BOOL", isTruth: true,
-        help: "Skip opening a tunnel. Check only the connection to the server, and the service.")
+        help: "Skip the checks of each listener's tunnel. Check only the connection to the server, and the service.")
 }
 
 /// The trees of commands.

@@ -6,9 +6,8 @@ extension Commands {
         Each step shows its result and duration, and a fix if it failed. Steps that depend on a failed step are skipped. Tokens and \
         passwords are never shown. Without a file, a URL or a token, it uses the server and token of piko login.
 
-        The upgrade step registers each endpoint for a moment, but serves no requests. A request that arrives in that moment goes to \
-        another agent, or fails if there is none. With --no-register, or without a listener, it only asks whether the server \
-        admits the agent. The exit status is 1 if a step fails.
+        It registers no endpoint, so it is safe beside a running agent. With --no-register, or without a listener, it only asks \
+        whether the server admits the agent. The exit status is 1 if a step fails.
         """
 
     static let agentDiagnose = CommandSpec(
@@ -21,7 +20,7 @@ extension Commands {
                 "piko agent diagnose http my-endpoint 3000 --connect.url https://piko.example.com:8001",
                     "Check one listener, without a file:"),
             ExampleSpec("piko agent diagnose --config.path agent.yaml --no-register --output json",
-                "Print JSON, and don't open a tunnel:"),
+                "Print JSON, and skip the checks of each listener's tunnel:"),
         ],
         subcommands: [
             CommandSpec(
