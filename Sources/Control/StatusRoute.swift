@@ -19,6 +19,7 @@ public enum StatusRoute: String, CaseIterable, Sendable {
     case connections = "debug/connections"
     case metrics
     case online = "online/"
+    case postgresClients = "postgres/"
     case openAPI = "openapi"
 
     public init?(path: String) {
@@ -33,7 +34,7 @@ public enum StatusRoute: String, CaseIterable, Sendable {
     public var folder: String? {
         switch self {
         case .loops, .connections: "/"
-        case .metrics, .online, .openAPI: nil
+        case .metrics, .online, .postgresClients, .openAPI: nil
         default: "/status/"
         }
     }

@@ -11,8 +11,8 @@ final class SupervisorLink {
     private var nextNumber: UInt64 = 1
     /// The tagged fields that the supervisor understands. An upgrade changes them. A worker starts under its own build.
     var features = ControlFeatures.own { didSet { for observer in observers { observer() } } }
-    /// Gets the pages of reports that the admin port did not ask for.
-    var otherReportPage: (_ request: UInt64, _ page: [UInt8], _ isLast: Bool) -> Void = { _, _, _ in }
+    /// Each gets the pages of all reports that the admin port did not ask for.
+    var reportReaders: [(_ request: UInt64, _ page: [UInt8], _ isLast: Bool) -> Void] = []
     private var observers: [() -> Void] = []
 
     /// `failed` is told why the supervisor can't be told anything any more.
@@ -23,6 +23,10 @@ final class SupervisorLink {
 
     /// Calls `observer` after each greeting. A program that has taken over knows nothing of what the worker asked before.
     func whenGreeted(_ observer: @escaping () -> Void) { observers.append(observer) }
+
+    func otherReportPage(_ request: UInt64, _ page: [UInt8], _ isLast: Bool) {
+        for reader in reportReaders { reader(request, page, isLast) }
+    }
 
     /// While the supervisor is busy, the message waits: this worker has connections to carry.
     func send(_ message: ControlMessage, fields: ControlFields = ControlFields()) {

@@ -67,7 +67,7 @@ def test_only_the_cancel_request_passes_a_port_with_tls(clusters, real_agent, da
     assert not back.logged(WARNING)
 
 
-def test_guarded_ports_drop_it_with_one_warning(new_node, real_agent, database, certificates):  # noqa: F811
+def test_guarded_ports_drop_a_strangers_request_with_one_warning(new_node, real_agent, database, certificates):  # noqa: F811
     mutual, by_name, listed, ruled, plain = (free_port() for _ in range(5))
     entries = [
         entry(mutual, endpoint_id="db", tls=own_tls(certificates, client_cas=f"{certificates}/authority.pem")),

@@ -31,6 +31,7 @@ final class StatusService: OperationSource {
     private let explainOutage: (inout EndpointEntry) -> Void
     private var history = LoadHistory()
     private var online = OnlineSearch()
+    private let postgres: PostgresSurvey
     private lazy var health = HealthOperations(
         parts, registry: registry, endpoints: { [unowned self] in endpoints },
         askWorkers: { [unowned self] route, list, reply in ask(route.rawValue, list, [], reply) })
@@ -52,6 +53,7 @@ final class StatusService: OperationSource {
         self.problems = problems
         self.features = features
         self.cluster = cluster
+        postgres = PostgresSurvey(parts, processes: registry.processes, inquiries: inquiries)
     }
 
     var operations: [Operation] {
@@ -68,6 +70,7 @@ final class StatusService: OperationSource {
             Operation(status: .agentCounts) { [self] in .object(registry.routes.endpoints.map { JSONMember($0.name, .count($0.value)) }) },
             Operation(status: .usage) { [self] in usageReport },
             Operation(status: .online) { [self] path, reply in reply(online.report(at: path, registry.routes)) },
+            Operation(status: .postgresClients) { [self] path, reply in postgres.report(at: path, reply) },
             Operation(status: .history) { [self] in
                 history.report(node: registry.nodeID, current: (clientTotals, parts.loop.now, SystemClock.unixNanoseconds))
                     .updating(fields: ["has_had_agent": .bool(hasHadAgent)])

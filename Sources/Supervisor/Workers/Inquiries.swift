@@ -27,7 +27,8 @@ final class Inquiries {
         var waiting: Set<UInt32>
         var isWhole: Bool
         var timer: CallbackTimer?
-        let question: String
+        /// Nil if nobody else may get the answer.
+        let question: String?
         var done: [(Answer) -> Void]
     }
 
@@ -61,17 +62,26 @@ final class Inquiries {
             open[request]?.done.append(done)
             return true
         }
+        start(question, workers, isShared: true, done)
+        return true
+    }
+
+    /// Like `ask`, for an answer that may not be older than the call. The caller bounds how often it asks.
+    func askAnew(_ question: String, _ workers: [WorkerProcess], _ done: @escaping (Answer) -> Void) {
+        start(question, workers, isShared: false, done)
+    }
+
+    private func start(_ question: String, _ workers: [WorkerProcess], isShared: Bool, _ done: @escaping (Answer) -> Void) {
         let asked = workers.filter(\.isLinked)
         let request = nextRequest
         nextRequest &+= 1
         let timer = CallbackTimer(loop) { [unowned self] in timeIsUp(request) }
         open[request] = Open(
-            waiting: Set(asked.map(\.worker)), isWhole: asked.count == workers.count { $0.isLinked }, timer: timer, question: question,
-            done: [done])
+            waiting: Set(asked.map(\.worker)), isWhole: asked.count == workers.count { $0.isLinked }, timer: timer,
+            question: isShared ? question : nil, done: [done])
         timer.schedule(after: Self.answerTime)
         for worker in asked { worker.link.send(.inquire(request: request, path: question)) }
         finishIfWhole(request)
-        return true
     }
 
     /// A part of a worker's answer.
@@ -119,8 +129,10 @@ final class Inquiries {
             answer.elements += part
             answer.contributors.insert(worker)
         }
-        kept[question.question] = (answer, loop.now + Self.keptTime)
-        forgetting?.schedule(after: Self.keptTime)
+        if let text = question.question {
+            kept[text] = (answer, loop.now + Self.keptTime)
+            forgetting?.schedule(after: Self.keptTime)
+        }
         for done in question.done { done(answer) }
     }
 }

@@ -27,6 +27,8 @@ public struct ClientHello: Equatable, Sendable {
     public private(set) var isLink = false
     /// Whether the client offers HTTP by ALPN, as every browser does.
     public private(set) var offersHTTP = false
+    /// Whether it offers PostgreSQL by ALPN, as a client must that starts without an SSLRequest.
+    public private(set) var offersPostgres = false
 
     public init(serverName: String?) { self.serverName = serverName }
 
@@ -55,7 +57,10 @@ public struct ClientHello: Equatable, Sendable {
             if type == 16, range.count == Self.linkProtocols.count {
                 isLink = [UInt8](copying: body.extracting(range)) == Self.linkProtocols
             }
-            if type == 16 { offersHTTP = Self.listsHTTP(range, in: body) }
+            if type == 16 {
+                offersHTTP = Self.lists("h2", range, in: body) || Self.lists("http/1.1", range, in: body)
+                offersPostgres = Self.lists("postgresql", range, in: body)
+            }
             var content = Vectors(range)
             guard type == 0 else { continue }
             // With two names, the service might read another one than we do.
@@ -68,10 +73,10 @@ public struct ClientHello: Equatable, Sendable {
     }
 
     /// The TLS library judges a malformed list.
-    private static func listsHTTP(_ range: Range<Int>, in body: Span<UInt8>) -> Bool {
+    private static func lists(_ wanted: StaticString, _ range: Range<Int>, in body: Span<UInt8>) -> Bool {
         var protocols = Vectors(range.dropFirst(2))
         while let name = try? protocols.vector(1, body) {
-            if equalsIgnoringCase(body, name, "h2") || equalsIgnoringCase(body, name, "http/1.1") { return true }
+            if equalsIgnoringCase(body, name, wanted) { return true }
         }
         return false
     }

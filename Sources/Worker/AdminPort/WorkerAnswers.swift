@@ -68,6 +68,9 @@ final class WorkerAnswers {
             let asked = ExplainQuestion(JSONValue(document: Array(question.utf8.dropFirst(ExplainQuestion.prefix.count))) ?? .null)
             let port = connections.ports[ListenerKind.proxy.place] as? ProxyPort
             parts = port.map { port in [{ URLResolver.resolve(asked, at: port).json }] } ?? []
+        case _ where StatusRoute(path: question) == .postgresClients:
+            let endpoints = PostgresClient(question: question).map(connections.reception.postgresEndpoints(of:))
+            parts = endpoints.map { names in [{ .array(names.map { .string($0) }) }] } ?? []
         case "connections":
             parts = connectionParts
         case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }

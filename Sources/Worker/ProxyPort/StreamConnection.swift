@@ -31,6 +31,8 @@ final class StreamConnection: EndpointClient {
     private(set) var relay: Relay?
     /// The visitor's socket, if the stream has left TLS.
     var zeroCopyVisitor: Channel?
+    /// Whether a PostgreSQL client has opened it at a port that reads TLS.
+    var isPostgres = false
     /// Whether the client's connection ends with this stream.
     private(set) var hasOwnSocket = true
 

@@ -255,6 +255,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         }
         summary.status = 101
         let stream = StreamConnection(port, request, router)
+        stream.isPostgres = target.mayCancel
         if hasLeftTLS { stream.zeroCopyVisitor = client.channel }
         request.drawn = QuotaHold()
         if port.telemetry.accessLog.isEnabled { stream.log = (entry, []) }

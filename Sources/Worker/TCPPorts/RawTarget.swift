@@ -10,12 +10,21 @@ struct RawTarget: Equatable {
     let endpoint: String
     /// Whether we have answered the client's SSLRequest, so that its service still needs one.
     var isPostgres = false
+    /// Whether the client speaks PostgreSQL, with an SSLRequest or without. It may send a CancelRequest on another connection.
+    var mayCancel = false
     /// Whether the client's early bytes are a CancelRequest, and nothing else may pass. Such a client never moves to a sibling.
     var isCancel = false
 
     init(_ endpoint: String, isPostgres: Bool = false) {
         self.endpoint = endpoint
         self.isPostgres = isPostgres
+        mayCancel = isPostgres
+    }
+
+    /// For a client whose TLS is passed through.
+    init(_ endpoint: String, _ hello: ClientHello, isPostgres: Bool) {
+        self.init(endpoint, isPostgres: isPostgres)
+        if hello.offersPostgres { mayCancel = true }
     }
 
     /// What precedes the client's bytes when its socket moves to a sibling: flags, the name's length, and the name.
@@ -27,6 +36,8 @@ struct RawTarget: Equatable {
         guard start.count >= 2, start[0] <= 1, start[1] > 0, start.count >= 2 + Int(start[1]) else { return nil }
         self.init(String(decoding: start[2..<2 + Int(start[1])], as: UTF8.self), isPostgres: start[0] == 1)
         input.consume(2 + Int(start[1]))
+        var reader = ClientHelloReader()
+        if (try? reader.read(input.span))?.offersPostgres == true { mayCancel = true }
     }
 }
 

@@ -47,12 +47,10 @@ final class Reception {
     private var redirect: HTTPSRedirect
     /// For connections of a shared port whose role is not known yet.
     private var unsorted: EntranceRules
-    private var nextCancelWarning = Instant(nanoseconds: 0)
 
     private static let redirectLimits = HeadLimits(bytesMax: 32_768)
-    /// Where only steering wants the ClientHello: how long to wait for it, and then for the handshake.
+    /// Where only steering wants the ClientHello: how long to wait for it.
     private static let steeringTime = Duration.milliseconds(250)
-    private static let handshakeTime = Duration.seconds(10)
 
     init(_ port: ProxyPort, tls: WorkerTLS, _ config: ServerConfig) {
         self.port = port
@@ -112,6 +110,18 @@ final class Reception {
     private func admitsTenant(of endpoint: String, at tcp: TCPPortConfig) -> Bool {
         guard let tenant = port.authentications.tenants.named(NameSearch.tenant(endpoint)) else { return true }
         return tcp.admits(tenant.visitorAccess)
+    }
+
+    /// The endpoints of the client's open connections at this worker. Of too many, it lists enough to show that.
+    func postgresEndpoints(of client: PostgresClient) -> [String] {
+        // Behind one balancer, nodes may listen on different numbers. Any port may then be the client's.
+        let hasPort = client.port == port.config.bindAddress.port || tcpPorts.contains { $0.config.address.numbers.contains(client.port) }
+        var endpoints: Set<String> = []
+        for stream in port.connections.streams.values where stream.isPostgres && stream.request.origin.peer.ip == client.address {
+            guard !hasPort || stream.request.localPort == client.port, let endpoint = stream.request.target.endpoint else { continue }
+            endpoints.insert(endpoint.name)
+        }
+        return Array(endpoints.prefix(PostgresClient.endpointsMax + 1))
     }
 
     /// The address list of the port at which a raw client came in.
@@ -180,7 +190,7 @@ final class Reception {
         case .hello(let hello, let isPostgres):
             if port.config.passthrough.isEnabled, let endpoint = hello.serverName.flatMap(ServerNames(port).passedThroughAtProxy) {
                 guard takeRole(.proxy, stream, arrival) else { return }
-                return passThrough(stream, arrival, RawTarget(endpoint, isPostgres: isPostgres), input: input)
+                return passThrough(stream, arrival, RawTarget(endpoint, hello, isPostgres: isPostgres), input: input)
             }
             if isPostgres { return refuseName(stream, arrival, hello) }
             if hello.isChallenge, port.config.tls.isAutomatic { return answerChallenge(stream, arrival, hello, input: input) }
@@ -200,7 +210,8 @@ final class Reception {
             let peer = SocketAddress(encoded: arrival.peer.bytes.span)
             port.telemetry.handshakeFailed("the connection ended in the TLS handshake", peer: peer, isServer: true, hasSent: !input.isEmpty)
             port.connections.notServed(.proxy)
-        case .cancel, .badHello, .timedOut, .ended: failed(stream, arrival, outcome, hasSent: !input.isEmpty)
+        case .cancel(let length): if takeRole(.proxy, stream, arrival) { passCancel(stream, arrival, nil, length, input: input) }
+        case .badHello, .timedOut, .ended: failed(stream, arrival, outcome, hasSent: !input.isEmpty)
         }
     }
 
@@ -243,7 +254,7 @@ final class Reception {
         if role == .upstream { port.telemetry.connectionBecameAgent() }
         let sorted = Arrival(listener: role, peer: arrival.peer, isForAdminHost: entrances.roles.isAdminHost(name))
         let isOffered = arrival.steered?.step == .offered
-        entrances.secure(stream, sorted, beginning, input, limit: needsOpening ? nil : Self.handshakeTime) { channel, arrival, input in
+        entrances.secure(stream, sorted, beginning, input) { channel, arrival, input in
             if isOffered, let channel { steering.keep(channel, name: name) }
             if let channel { port.connections.serve(channel, arrival, input: input) } else { port.connections.notServed(role) }
         }
@@ -293,7 +304,7 @@ final class Reception {
                 guard let endpoint = hello.serverName.flatMap(ServerNames(port).passedThrough), admitsTenant(of: endpoint, at: tcp) else {
                     return refuseName(stream, arrival, hello)
                 }
-                passThrough(stream, arrival, RawTarget(endpoint, isPostgres: isPostgres), input: input)
+                passThrough(stream, arrival, RawTarget(endpoint, hello, isPostgres: isPostgres), input: input)
             }
         case .endpoint, .agents:
             guard let endpoint = tcp.route == .agents ? port.leases.endpoint(ofPort: number) : tcp.endpointID else {
@@ -314,7 +325,9 @@ final class Reception {
     private func terminate(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget, at tcp: TCPPortConfig, input: consuming ByteBuffer) {
         // A client without TLS can show no certificate.
         let cancelsAt = tcp.tls.clientAuthorities.isEmpty ? target : nil
-        readHello(stream, arrival, input: input, cancelsAt: cancelsAt) { [self] hello, _, input in
+        readHello(stream, arrival, input: input, cancelsAt: cancelsAt) { [self] hello, isPostgres, input in
+            var target = target
+            target.mayCancel = isPostgres || hello.offersPostgres
             // Browsers send a host's cookies to all its ports, and the server's certificate covers other owners' hosts.
             let browsedHost = tcp.route == .agents && hello.offersHTTP ? hello.serverName : nil
             if let host = browsedHost, ServerNames(port).isForeign(host, to: target.endpoint) {
@@ -330,22 +343,22 @@ final class Reception {
         }
     }
 
-    /// `cancelsAt`: where a CancelRequest of Postgres goes that comes in place of the ClientHello.
+    /// `cancelsAt`: where a CancelRequest of Postgres goes that comes in place of the ClientHello. Nil if the port alone does not say.
     private func readHello(
         _ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer, cancelsAt: RawTarget? = nil,
         next: @escaping (ClientHello, Bool, consuming ByteBuffer) -> Void
     ) {
         entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: unsorted.headerTime, input: input) {
             [self] outcome, input in
-            if case .cancel(let length) = outcome, let cancelsAt { return passCancel(stream, arrival, cancelsAt, length, input: input) }
+            if case .cancel(let length) = outcome { return passCancel(stream, arrival, cancelsAt, length, input: input) }
             guard case .hello(let hello, let isPostgres) = outcome else { return failed(stream, arrival, outcome, hasSent: !input.isEmpty) }
             next(hello, isPostgres, input)
         }
     }
 
-    private func passCancel(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget, _ length: Int, input: consuming ByteBuffer) {
+    private func passCancel(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget?, _ length: Int, input: consuming ByteBuffer) {
         let packet = Array([UInt8](copying: input.span).prefix(length))
-        var target = target
+        guard var target else { return port.cancels.route(packet, from: stream, arrival) }
         target.isCancel = true
         RawConnection(port, arrival, target, channel: stream, early: packet.span).start()
     }
@@ -382,21 +395,8 @@ final class Reception {
         case .badHello(let error):
             turnAway(stream, arrival, .invalid, error.reason, hasSent: hasSent, alert: error == .notTLS ? [] : ClientHello.decodeError)
         case .timedOut: turnAway(stream, arrival, .timedOut, "no TLS ClientHello or request head in time", hasSent: hasSent)
-        case .cancel: dropCancel(stream, arrival)
-        case .hello, .head, .badHead, .ended: port.connections.notServed(.proxy)
+        case .hello, .cancel, .head, .badHead, .ended: port.connections.notServed(.proxy)
         }
-    }
-
-    /// The request has neither a server name nor a certificate. Its client reports success all the same.
-    private func dropCancel(_ stream: Stream, _ arrival: Arrival) {
-        if port.context.loop.now >= nextCancelWarning {
-            nextCancelWarning = port.context.loop.now + .seconds(60)
-            port.telemetry.log.warn(.proxy, "dropped a PostgreSQL cancel request without TLS; its statement goes on") {
-                if let local = stream.local { $0.field("addr", local.description) }
-                $0.field("hint", "use a plain TCP port with PostgreSQL's own TLS, or piko connect (docs/ports.md)")
-            }
-        }
-        turnAway(stream, arrival, .invalid, "a PostgreSQL cancel request without TLS")
     }
 
     private func refuseName(_ stream: Stream, _ arrival: Arrival, _ hello: ClientHello) {

@@ -28,7 +28,7 @@ final class OnlineQuestions {
 
     init(_ loop: Loop, _ supervisor: SupervisorLink) {
         (self.loop, self.supervisor) = (loop, supervisor)
-        supervisor.otherReportPage = { [weak self] in self?.reportPage($0, $1, isLast: $2) }
+        supervisor.reportReaders.append { [weak self] in self?.reportPage($0, $1, isLast: $2) }
     }
 
     /// Calls `done` once, later, and within two seconds.

@@ -8,6 +8,7 @@ import select
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import tempfile
 import time
@@ -15,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from clusters import wait_all_active
+from clusters import Balancer, wait_all_active
 from peer import agent as agents
 from peer import http1
 from peer.hello import UNRECOGNIZED_NAME, client_hello
@@ -24,6 +25,7 @@ from peer.secure import SecureAddress
 from programs import BIN, SLOW, Program, become
 from support.certificates import certificates, client_context, make_authority, make_certificate, port_tls, secure_request  # noqa: F401
 from support.ports import free_port
+from support.postgres_owners import DROPPED, WAYS, Site
 from support.reload import changed, configure
 from support.tcp_ports import AGENT_KEY, CLIENT_KEY, answer_to, connect, echoes, entry, ports
 from support.tokens import bearer, token
@@ -139,7 +141,7 @@ def test_psql(clusters, real_agent, daemon, folder):
     def is_sleeping():
         question = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
         return subprocess.check_output([*psql(fixed, "disable"), "-c", question], text=True).strip() == "1"
-    # psql 16 and older send the cancel request without TLS.
+    # psql 16 and older send the cancel request without TLS. test_ctrl_c_in_psql has the ports that can't tell its endpoint.
     for way in ways[:3]:
         with subprocess.Popen([*psql(*way), "-c", "select pg_sleep(600)"], stderr=subprocess.PIPE, text=True) as client:
             try:
@@ -148,6 +150,74 @@ def test_psql(clusters, real_agent, daemon, folder):
                 assert "canceling statement due to user request" in client.communicate(timeout=20 * SLOW)[1]
             finally:
                 client.kill()
+
+
+def start_databases(daemon, folder):
+    """Returns the port of each owner's database. PostgreSQL logs every cancel request that is not its own."""
+    tools, user = max(Path("/usr/lib/postgresql").glob("*/bin")), pwd.getpwnam("postgres").pw_uid
+    os.chown(folder / "service.key", user, -1)
+    ports = {}
+    for owner in "ada", "bob":
+        data = folder / owner
+        data.mkdir()
+        shutil.chown(data, user)
+        subprocess.run([tools / "initdb", "-A", "trust", "--no-sync", data], user=user, cwd=folder, check=True, capture_output=True)
+        ports[owner] = port = free_port()
+        settings = ["ssl=on", f"ssl_cert_file={folder}/service.pem", f"ssl_key_file={folder}/service.key"]
+        settings += ["logging_collector=on", "log_filename=log"]
+        flags = [word for setting in settings for word in ("-c", setting)]
+        daemon(port, tools / "postgres", "-D", data, "-h", "127.0.0.1", "-p", port, "-k", data, *flags, before_exec=lambda: become(user))
+    return ports
+
+
+def test_ctrl_c_in_psql(clusters, real_agent, peers, daemon, folder, certificates):  # noqa: F811
+    ports = start_databases(daemon, folder)
+    site = Site(clusters, real_agent, certificates)
+    for owner, port in ports.items():
+        site.expose(owner, "db", port)
+    near, far = site.nodes
+
+    def psql(owner, address):
+        client = f"sslcert={certificates}/client.pem sslkey={certificates}/client.key"
+        return ["psql", "-XAt", f"host=db.{owner}.test hostaddr={address[0]} port={address[1]} user=postgres sslmode=require {client}"]
+
+    def count(condition):
+        question = f"select count(*) from pg_stat_activity where {condition}"
+        return int(subprocess.check_output([*psql("ada", ("127.0.0.1", ports["ada"])), "-c", question]))
+
+    @contextlib.contextmanager
+    def interrupted(way, cancel_node):
+        """Connects at `near` through a balancer, which sends the next connection to `cancel_node`."""
+        balancer = Balancer(peers, [near.ways[way]])
+        wait_until(lambda: succeeds(*psql("ada", balancer.address), "-c", "select 1"), 20 * SLOW)
+        command = [*psql("ada", balancer.address), "-c", "select pg_sleep(600)"]
+        with contextlib.closing(balancer), subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as client:
+            try:
+                wait_until(lambda: count("wait_event = 'PgSleep'"), 20 * SLOW, "the statement", every=0.2)
+                balancer.targets = [cancel_node.ways[way]]
+                client.send_signal(signal.SIGINT)
+                yield client
+            finally:
+                client.kill()
+
+    for way in WAYS:
+        for node in near, far:
+            with interrupted(way, node) as client:
+                assert "canceling statement due to user request" in client.communicate(timeout=20 * SLOW)[1], (way, node.id)
+
+    with contextlib.ExitStack() as stack:
+        other = Session(stack, *psql("bob", far.ways["sni"]))
+        assert other.ask("select 1;") == "1"
+        with interrupted("sni", far):
+            far.wait_log(DROPPED, reason="its address has PostgreSQL connections to several owners on this port")
+            assert count("wait_event = 'PgSleep'") == 1
+
+    def saw_a_foreign_key():
+        return "in cancel request did not match" in (folder / "bob/log/log").read_text()
+
+    assert not saw_a_foreign_key()
+    answer_to(ports["bob"], struct.pack("!IIII", 16, 80877102, 1, 1))
+    wait_until(saw_a_foreign_key, 20 * SLOW, "the control: the database logs such a request")
 
 
 def test_redis(clusters, real_agent, daemon, folder):
