@@ -13,8 +13,8 @@ public struct PortSettings: Sendable {
     public let auth: AuthConfig
     /// What anyone can do at the port if nothing protects it.
     let risk: String
-    /// The time limit for a PROXY protocol header. Zero selects the default.
-    public var headerTimeout = Duration.zero
+    /// The time limit for a PROXY protocol header, a ClientHello and a TLS handshake. Zero means none.
+    public var headerTimeout = Duration.seconds(10)
     /// False if the port's connections arrive at the proxy's socket.
     public var hasOwnSocket = true
 

@@ -295,7 +295,7 @@ open class HTTPConnection: ChannelDelegate {
         if let upstream { upstream.discard() }
         upstream = nil
         die()
-        channel.extendLinger(to: context.settings.writeTimeout)
+        channel.extendLinger(to: context.settings.writeTimeout.orUnlimited)
         channel.close()
         connectionClosed()
     }
@@ -320,6 +320,7 @@ open class HTTPConnection: ChannelDelegate {
             if wasKept, exchange.hasResponded, state == .exchanging { exchange.lingers = quiet }
             return
         }
+        (channel as? TLSChannel)?.closeReason = .dismissed
         let end = lastProgress + quiet
         if end <= context.loop.now { close() } else { setTimer(at: end) }
     }
@@ -562,6 +563,7 @@ open class HTTPConnection: ChannelDelegate {
             } else if holdsMemory, keepsAlive {
                 becomeIdle()
             } else {
+                if keepsAlive { (channel as? TLSChannel)?.closeReason = .tooSlow }
                 close()
             }
         case .draining:

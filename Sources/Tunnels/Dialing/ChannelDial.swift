@@ -46,7 +46,7 @@ package final class ChannelDial {
     /// What came of the channel's bytes with the proxy's answer.
     package private(set) var early: [UInt8] = []
 
-    /// The longest that a handshake may take, whatever is left of the time.
+    /// The longest that a handshake may take, whatever is left of the time, unless there is no time limit.
     private static let handshakeMax = Duration.seconds(10)
     /// A TCP handshake that takes longer has lost packets, and the kernel's next retry is seconds away.
     private static let stallTime = Duration.seconds(4)
@@ -152,7 +152,8 @@ package final class ChannelDial {
             return
         }
         let began = loop.now
-        let limit = min(answerDeadline, began + Self.handshakeMax) - began
+        let most = timeout == .zero ? timeout.orUnlimited : Self.handshakeMax
+        let limit = min(answerDeadline, began + most) - began
         start = TLSStart(
             tls.engine, over: stream, context: tls.context.latest(), name: tls.name, limit: timeLeft(limit)
         ) { [self] channel, failure in

@@ -405,7 +405,7 @@ package final class ConnectAttempt {
         var tls = connector.tls
         tls?.offersZeroCopy = target.offersZeroCopy && !target.offersWebSocket
         dial = ChannelDial(
-            dialer, to: target.addresses, tunnel: tunnel, tls: tls, timeout: deadline - connector.loop.now,
+            dialer, to: target.addresses, tunnel: tunnel, tls: tls, timeout: max(deadline - connector.loop.now, .milliseconds(1)),
             prepare: { [connector] stream in connector.prepare(stream) }, completion: { [self] result in dialed(result) })
     }
 

@@ -107,7 +107,8 @@ final class ConnectionTable {
             switch isSorted || isAnnounced ? .plain : tls.beginning(listener) {
             case .plain: channel = try Stream(loop, adopting: descriptor)
             case .secure(let context):
-                let secure = try TLSChannel(tls.engine, adopting: descriptor, context: context)
+                let limit = entrances.rules(listener).headerTime
+                let secure = try TLSChannel(tls.engine, adopting: descriptor, context: context, handshakeLimit: limit)
                 secure.client = SocketAddress(encoded: peer.bytes.span)
                 channel = secure
             case .refused:

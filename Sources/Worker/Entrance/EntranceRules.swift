@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoServerSettings
+import PikoTransport
 
 /// The rules of a port.
 struct EntranceRules {
@@ -15,15 +16,12 @@ struct EntranceRules {
     let headerTime: Duration
     let limits: PortLimits
 
-    /// The time limit where the configuration has none.
-    private static let defaultHeaderTime = Duration.seconds(10)
-
     /// `key`: the node's secret for quota subjects.
     init(_ name: String, _ entrance: ServerConfig.Entrance, headerTime: Duration, key: [UInt8]) {
         self.name = name
         access = AddressAccess(allow: AddressBlocks(checked: entrance.allow), deny: AddressBlocks(checked: entrance.deny))
         isAnnounced = entrance.usesProxyProtocol
-        self.headerTime = headerTime == .zero ? Self.defaultHeaderTime : headerTime
+        self.headerTime = headerTime.orUnlimited
         limits = PortLimits(name, entrance, key: key)
     }
 }

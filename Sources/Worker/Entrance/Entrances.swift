@@ -177,7 +177,7 @@ final class Entrances {
 
     /// Puts TLS on the connection, if the port speaks it. `rest`: what was read of it.
     func secure(
-        _ stream: Stream, _ arrival: Arrival, _ beginning: WorkerTLS.Beginning, _ rest: consuming ByteBuffer, limit: Duration? = nil, _ done: Done
+        _ stream: Stream, _ arrival: Arrival, _ beginning: WorkerTLS.Beginning, _ rest: consuming ByteBuffer, _ done: Done
     ) {
         switch beginning {
         case .plain: done(stream, arrival, rest)
@@ -188,7 +188,7 @@ final class Entrances {
         case .secure(let context):
             let time = rules(arrival.listener == .tcp ? .proxy : arrival.listener).headerTime
             let attachment = stream.attachment.take()
-            let channel = try? TLSChannel(tls.engine, over: stream, context: context, early: rest.span, handshakeLimit: limit ?? time)
+            let channel = try? TLSChannel(tls.engine, over: stream, context: context, early: rest.span, handshakeLimit: time)
             channel?.attachment = attachment
             channel?.client = SocketAddress(encoded: arrival.peer.bytes.span)
             done(channel, arrival, ByteBuffer())
