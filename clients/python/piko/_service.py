@@ -134,6 +134,7 @@ class HTTPService(TCPService):
 def keep_private(response: Head) -> None:
     """Keeps a response out of shared caches, also of those that prefer a header of their own to Cache-Control."""
     response.fields = [(name, value) for name, value in response.fields if not CACHE_OVERRIDE.fullmatch(name)]
+    response.fields.append(("Cache-Control", "private"))
 
 
 class Exchange:
