@@ -10,7 +10,7 @@ extension ServerConfig {
         RulesConfig.closeEmptyLists(&self)
         _ = RouteCheck.removeOwnHosts(from: &self)
         let before = self
-        defer { noteClosed(since: before) }
+        defer { PortClosure.noteClosed(in: &self, since: before) }
         let guards = errors.filter(\.isEmptyGuard)
         func isEmpty(_ path: String) -> Bool { guards.contains { $0.concerns(path) } }
         if guards.isEmpty { return }
@@ -24,9 +24,9 @@ extension ServerConfig {
         upstream.auth.close("upstream.auth", isUpstreamClosed, guards)
         if !fleet.isEnabled { upstream.auth.close("fleet", false, guards) }
         admin.auth.close("admin.auth", isForNobody("admin", admin.tls), guards)
-        closeAllowLists(Set(guards.filter(\.isEmptyAllowList).map(\.key)))
+        PortClosure.closeAllowLists(Set(guards.filter(\.isEmptyAllowList).map(\.key)), in: &self)
         for index in proxy.ports.indices { proxy.ports[index].closeIfUnguarded("proxy.ports.\(index)", isEmpty) }
-        if isEmpty("server.domain") { closePortsWithoutKeys() }
+        if isEmpty("server.domain") { PortClosure.closePortsWithoutKeys(in: &self) }
         let lacksTenants = isEmpty("upstream.tenants") || isEmpty("upstream.tenants_dir") && upstream.tenantsFolder.isEmpty
         if lacksTenants, upstream.tenants.isEmpty, !upstream.auth.isEnabled { upstream.auth = .closed }
         for index in upstream.tenants.indices {
@@ -35,66 +35,71 @@ extension ServerConfig {
             upstream.tenants[index].proxyAuth.close("\(path).proxy_auth", isProxyClosed || isEmpty("\(path).proxy_access"), guards)
         }
         if trustedProxies.texts.isEmpty, isEmpty("trusted_proxies") { trustedProxies = .trustingNobody }
-        if isEmpty("cluster.gossip.secret_keys") || isEmpty("cluster.gossip.secret_key_files") { closeGossipWithoutKey() }
+        if isEmpty("cluster.gossip.secret_keys") || isEmpty("cluster.gossip.secret_key_files") { PortClosure.closeGossip(in: &self) }
     }
 
     /// For a start whose settings have lost the domain that the state folder remembers.
     package mutating func tolerateLostDomain(_ message: String) {
         var error = ToleratedError("server.domain", message, isEmptyGuard: true)
         let before = self
-        closePortsWithoutKeys()
+        PortClosure.closePortsWithoutKeys(in: &self)
         error.closesPort = self != before
         tolerated.append(error)
-    }
-
-    /// A domain would have guarded every port.
-    private mutating func closePortsWithoutKeys() {
-        if !proxy.auth.isEnabled { (proxy.auth, proxy.passthrough) = (.closed, .off) }
-        if !upstream.auth.isEnabled { upstream.auth = .closed }
-        if !admin.auth.isEnabled, !admin.bindAddress.isLoopback { admin.auth = .closed }
-        if trustedProxies.texts.isEmpty { trustedProxies = .trustingNobody }
-        closeGossipWithoutKey()
-    }
-
-    /// Nobody is believed, and the node serves alone.
-    private mutating func closeGossipWithoutKey() {
-        guard cluster.gossip.secretKeys.isEmpty, cluster.gossip.secretKeyFiles.isEmpty else { return }
-        cluster.gossip.secretKeys = [Self.secretOfNobody()]
-        cluster.abortsIfJoinFails = false
-    }
-
-    /// A closed token key is not enough here: logins, admin keys and other tenants' keys would still admit every address.
-    private mutating func closeAllowLists(_ keys: Set<String>) {
-        let nobody = EmptyAllowLists.nobody
-        if keys.contains("proxy.access.allow") { proxy.entrance.allow = nobody }
-        if keys.contains("upstream.access.allow") { upstream.entrance.allow = nobody }
-        if keys.contains("admin.access.allow") { admin.entrance.allow = nobody }
-        for index in upstream.tenants.indices {
-            if keys.contains("upstream.tenants.\(index).access.allow") { upstream.tenants[index].access.allow = nobody }
-            if keys.contains("upstream.tenants.\(index).proxy_access.allow") { upstream.tenants[index].proxyAccess.allow = nobody }
-        }
-    }
-
-    /// Notes which of the mistakes closed a port, or a tenant's part of it.
-    private mutating func noteClosed(since before: ServerConfig) {
-        var closed: [String] = []
-        for (port, auth, old) in [
-            ("proxy", proxy.auth, before.proxy.auth), ("upstream", upstream.auth, before.upstream.auth),
-            ("admin", admin.auth, before.admin.auth),
-        ] where auth != old { closed.append(port) }
-        if upstream.tenants != before.upstream.tenants { closed.append("upstream.tenants") }
-        if proxy.ports != before.proxy.ports { closed.append("proxy.ports") }
-        if cluster.gossip.secretKeys != before.cluster.gossip.secretKeys { closed.append("cluster.gossip") }
-        for index in tolerated.indices where tolerated[index].isEmptyGuard {
-            let error = tolerated[index]
-            tolerated[index].closesPort = closed.contains { error.concerns($0) || error.concerns("server.domain") }
-        }
     }
 
     /// A secret that is told to nobody: 256 random bits from the system.
     static func secretOfNobody() -> String {
         var generator = SystemRandomNumberGenerator()
         return (0..<4).map { _ in String(generator.next(), radix: 16) }.joined(separator: "-")
+    }
+}
+
+/// The steps that close a part of a configuration.
+private enum PortClosure {
+    /// A domain would have guarded every port.
+    static func closePortsWithoutKeys(in config: inout ServerConfig) {
+        if !config.proxy.auth.isEnabled {
+            config.proxy.auth = .closed
+            config.proxy.passthrough = .off
+        }
+        if !config.upstream.auth.isEnabled { config.upstream.auth = .closed }
+        if !config.admin.auth.isEnabled, !config.admin.bindAddress.isLoopback { config.admin.auth = .closed }
+        if config.trustedProxies.texts.isEmpty { config.trustedProxies = .trustingNobody }
+        closeGossip(in: &config)
+    }
+
+    /// Without a cluster key, nobody is believed, and the node serves alone.
+    static func closeGossip(in config: inout ServerConfig) {
+        guard config.cluster.gossip.secretKeys.isEmpty, config.cluster.gossip.secretKeyFiles.isEmpty else { return }
+        config.cluster.gossip.secretKeys = [ServerConfig.secretOfNobody()]
+        config.cluster.abortsIfJoinFails = false
+    }
+
+    /// A closed token key is not enough here: logins, admin keys and other tenants' keys would still admit every address.
+    static func closeAllowLists(_ keys: Set<String>, in config: inout ServerConfig) {
+        let nobody = EmptyAllowLists.nobody
+        if keys.contains("proxy.access.allow") { config.proxy.entrance.allow = nobody }
+        if keys.contains("upstream.access.allow") { config.upstream.entrance.allow = nobody }
+        if keys.contains("admin.access.allow") { config.admin.entrance.allow = nobody }
+        for index in config.upstream.tenants.indices {
+            let path = "upstream.tenants.\(index)"
+            if keys.contains("\(path).access.allow") { config.upstream.tenants[index].access.allow = nobody }
+            if keys.contains("\(path).proxy_access.allow") { config.upstream.tenants[index].proxyAccess.allow = nobody }
+        }
+    }
+
+    /// Notes which of the mistakes closed a port, or a tenant's part of it.
+    static func noteClosed(in config: inout ServerConfig, since before: ServerConfig) {
+        var closed: [String] = []
+        if config.proxy.auth != before.proxy.auth { closed.append("proxy") }
+        if config.upstream.auth != before.upstream.auth { closed.append("upstream") }
+        if config.admin.auth != before.admin.auth { closed.append("admin") }
+        if config.upstream.tenants != before.upstream.tenants { closed.append("upstream.tenants") }
+        if config.proxy.ports != before.proxy.ports { closed.append("proxy.ports") }
+        if config.cluster.gossip.secretKeys != before.cluster.gossip.secretKeys { closed.append("cluster.gossip") }
+        for (index, error) in config.tolerated.enumerated() where error.isEmptyGuard {
+            config.tolerated[index].closesPort = closed.contains { error.concerns($0) || error.concerns("server.domain") }
+        }
     }
 }
 
