@@ -23,7 +23,7 @@ from support.api import Api, new_key
 from support.confinement import is_sanitized
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import PREVIOUS, VERSION_0_4_0, built
+from support.releases import PREVIOUS, built
 from support.tokens import SECRET, token
 
 BODY = b"x" * 100
@@ -405,33 +405,6 @@ def test_a_tenant_inherits_no_total_from_an_earlier_one(joined, program, service
     cluster.config.write_text("{}")
     node.invite_node()
     assert requests() == 0
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_800)
-def test_a_cluster_of_0_4_0_keeps_its_totals(site, monkeypatch, tmp_path):
-    monkeypatch.setattr(support.joined, "BIN", built(VERSION_0_4_0))
-    site = site(3)
-    first, second, third = site.cluster.nodes
-    monkeypatch.undo()
-    site.connect(first)
-    site.visit(third, 4)
-    assert third.run("backup", tmp_path / "backup").returncode == 0
-    site.switch(first, BIN)
-    site.switch(third, BIN)
-    assert third.server.stop() == 0
-    wait_until(lambda: b"can't share totals" in site.api().send("GET", "tenants/acme/usage").body, DEADLINE, every=0.1)
-    third.start()
-    site.cluster.settle()
-    # The last node upgrades by a restart.
-    assert second.server.stop() == 0
-    second.start()
-    site.cluster.settle()
-    site.check()
-    site.restore(tmp_path / "backup")
-    assert third.server.stop() == 0
-    site.check()
-    assert not (first.state / "peers").exists()
 
 
 @pytest.mark.soak

@@ -4,14 +4,10 @@ import shutil
 import signal
 from typing import Any
 
-import pytest
 
-import programs
 from peer.http1 import wait_until
-from programs import BIN, SLOW
+from programs import SLOW
 from support.fleets import Fleet, fleet, web  # noqa: F401
-from support.releases import VERSION_0_3_0, built
-from support.reload import command
 
 WARNING = "two running devices have one identity"
 
@@ -42,23 +38,3 @@ def test_clones_are_reported_and_power_cuts_are_not(fleet: Fleet, web: int) -> N
     wait_until(lambda: not any(map(reported, nodes)), 10 * SLOW, "the end of the problems", every=0.2)
     assert [len(node.logged(WARNING)) for node in nodes] == [2, 1]
     assert fleet.count("piko_fleet_duplicates_total") == 3
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-def test_a_fleet_of_0_3_0_upgrades(fleet: Fleet, web: int, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
-    monkeypatch.setattr(programs, "BIN", built(VERSION_0_3_0))
-    node, _ = fleet.start(2, workers=2)
-    old = fleet.device("old", web, "--control.allow", "diagnose")
-    monkeypatch.setattr(programs, "BIN", BIN)
-    status, said = command(node, "upgrade", "--binary", BIN / "piko")
-    assert status == 0, said
-    new = fleet.device("new", web, "--control.allow", "diagnose")
-    fleet.wait_reported(2)
-    assert [fleet.command("diagnose", agent.device).returncode for agent in (old, new)] == [0, 0]
-
-    def has_notes() -> bool:
-        entries = fleet.get(node, "gossip/nodes/local")["Entries"]
-        return any("//device" in entry["key"] and not entry["deleted"] for entry in entries)
-
-    wait_until(has_notes, 5 * SLOW)

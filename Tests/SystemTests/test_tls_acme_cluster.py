@@ -13,7 +13,6 @@ from programs import BIN, SLOW, metric
 from support.acme import DOMAIN, issued, setup  # noqa: F401
 from support.fleets import CLUSTER_KEY
 from support.ports import free_port
-from support.releases import VERSION_0_3_0, built
 from support.reload import changed, command, configure
 
 
@@ -111,25 +110,15 @@ def test_a_new_node_has_all_imported_certificates_when_it_is_ready(setup, member
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900 * SLOW)
-def test_certificates_of_0_3_0_become_records(setup, members, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr("programs.BIN", built(VERSION_0_3_0))
-        first = members.add()
+def test_a_later_certificate_in_the_folder_wins_over_the_record(setup, members):
+    first = members.add()
+    members.add()
     names = ["kept.test", "renewed.test"]
     members.want(names)
     kept, replaced = map(members.agreed, names)
-
-    def upgrade():
-        code, text = command(first, "upgrade", "--binary", BIN / "piko")
-        assert code == 0, text
-
-    upgrade()
-    members.add()
-    members.want(names)
-    assert [members.agreed(name) for name in names] == [kept, replaced]
-    # A later certificate in the folder wins over the record.
     renewed = setup.ca.store(members.state(0) / "acme", "renewed.test", start=time.time() - 1).serial_number
-    upgrade()
+    code, text = command(first, "upgrade", "--binary", BIN / "piko")
+    assert code == 0, text
     assert members.agreed("renewed.test", unlike=replaced) == renewed
-    assert setup.ca.ordered() == names and len(setup.ca.accounts) == 1
+    assert members.agreed("kept.test") == kept
+    assert setup.ca.ordered() == names

@@ -9,11 +9,10 @@ import pytest
 
 from clusters import wait_all_active
 from peer.http1 import wait_until
-from programs import BIN, SLOW, Program
+from programs import SLOW
 from support.acme import DOMAIN, KEY, issued, listed, setup  # noqa: F401
 from support.acme_ca import Refusal
 from support.domain import piko
-from support.releases import VERSION_0_3_0, built
 from support.reload import changed, command, configure
 from support.tokens import token
 
@@ -87,32 +86,6 @@ def test_an_agent_follows_the_order_of_another_node(setup, share, clusters):
     command(first, "certificates", "--retry")
     for agent in agents:
         shows(agent, "Address: https://shop.customer.test")
-
-
-@pytest.mark.soak
-def test_an_upgrade_from_0_3_0_keeps_the_agent_and_the_storage(setup, share, monkeypatch):
-    monkeypatch.setattr("programs.BIN", built(VERSION_0_3_0))
-    setup.ca.invalid[f"app.{DOMAIN}"] = Refusal("dns", "NXDOMAIN")
-    node = setup.node(setup.config())
-    issued(node, DOMAIN)
-    agent = share(node, "app")
-    shows(agent, "Status: online")
-    wait_until(lambda: f"app.{DOMAIN}" in listed(node), 30 * SLOW, node.tail, 0.2)
-    assert re.search(r"^warn +configuration.*^fail +certificate +app", command(node, "diagnose")[1], re.M | re.S)
-    assert command(node, "upgrade", "--binary", BIN / "piko")[0] == 0
-    assert setup.serial(node, DOMAIN) and setup.ca.ordered().count(DOMAIN) == 1
-
-
-@pytest.mark.soak
-def test_an_older_agent_still_gets_its_certificate(setup, service):
-    node = setup.node(setup.config())
-    connect = ["--connect.url", node.upstream_url, "--connect.token", token(KEY)]
-    agent = Program([built(VERSION_0_3_0) / "piko", "agent", "http", "old", service().port, *connect])
-    try:
-        issued(node, f"old.{DOMAIN}")
-        assert setup.get(node, f"old.{DOMAIN}").status == 200
-    finally:
-        agent.stop()
 
 
 def test_check_and_diagnose_use_the_running_servers_settings(setup):

@@ -95,7 +95,7 @@ class Authority:
     google       an account needs a contact, and even a refused registration uses up the binding key
     """
 
-    def __init__(self, folder, host="127.0.0.1", tls=None):
+    def __init__(self, folder, host="127.0.0.1", tls=None, port=0):
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "test CA")])
         builder = self.builder(self.name, self.key.public_key(), time.time() - DAY, time.time() + 800 * DAY)
@@ -118,7 +118,7 @@ class Authority:
         self.validates.set()
         self.accounts, self.orders, self.nonces, self.requests = [], [], set(), []
         self.posts = itertools.count(1)
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), type("Handler", (Handler,), {"authority": self}))
+        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port), type("Handler", (Handler,), {"authority": self}))
         if tls:
             self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
         self.url = f"{'https' if tls else 'http'}://{host}:{self.server.server_port}"

@@ -1,0 +1,4 @@
+- jti: "eve-pryx8nixx6r"  # from the cluster's records
+- jti: "kim-2yy0ef0q0sb4j"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-qx9iin8zqk88pg2rmssj"  # from the cluster's records

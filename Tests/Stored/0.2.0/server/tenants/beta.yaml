@@ -1,0 +1,7 @@
+auth:
+  hmac_secret_key_file: beta-agents.key
+proxy_auth:
+  hmac_secret_key_file: beta-clients.key
+domains:
+- beta.localhost
+public_url: https://*.both.localhost

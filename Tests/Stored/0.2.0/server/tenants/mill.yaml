@@ -1,0 +1,6 @@
+auth:
+  hmac_secret_key_file: mill-agents.key
+public: true
+domains:
+- mill.localhost
+public_url: https://*.both.localhost

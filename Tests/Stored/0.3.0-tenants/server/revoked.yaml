@@ -1,0 +1,3 @@
+- jti: lost
+- sub: thief
+  tenant: beta

@@ -1,0 +1,2 @@
+- jti: eve-klopa84xrm8c
+- sub: pump-q22uxsaaeq5tza2mny55

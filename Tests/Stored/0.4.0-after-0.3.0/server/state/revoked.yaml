@@ -1,0 +1,3 @@
+- jti: eve-3onhrf5ywm0rk
+- jti: "sam-3rh6zmx8dj5i2"  # only for version 0.3.0
+- this version ignores the settings in shared.yaml; copy them to its file and delete this line: true  # only for version 0.3.0

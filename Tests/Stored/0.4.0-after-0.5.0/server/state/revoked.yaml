@@ -1,0 +1,1 @@
+- this version ignores the settings in shared.yaml; copy them to its file and delete this line: true  # only for version 0.3.0

@@ -1,0 +1,2 @@
+endpoints:
+  - "match=ada-third&access.allow=127.0.0.2/32"

@@ -1,0 +1,4 @@
+- jti: "eve-2bmw0ie8s73iw"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-fjxgfdv7ehmq3rh28j2i"  # from the cluster's records
+- this version ignores the settings in shared.yaml; copy them to its file and delete this line: true  # only for version 0.3.0

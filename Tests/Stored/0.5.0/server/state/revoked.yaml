@@ -1,0 +1,5 @@
+- jti: "eve-3bkhgivb2fb14"  # from the cluster's records
+- jti: "kim-d0lxw8fu0prm"  # from the cluster's records
+- this version ignores the settings in shared.yaml; copy them to its file and delete this line: true  # only for version 0.3.0
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-a7gh5vci24hdi4qwpyv2"  # from the cluster's records

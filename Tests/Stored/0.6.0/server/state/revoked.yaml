@@ -1,0 +1,4 @@
+- jti: "eve-1l7igq16aaemt"  # from the cluster's records
+- jti: "kim-1gi6dyx9rqc0f"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-ppgvmzwbcqdy5kgb2p88"  # from the cluster's records

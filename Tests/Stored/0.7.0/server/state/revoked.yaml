@@ -1,0 +1,4 @@
+- jti: "eve-2heremmphyrkl"  # from the cluster's records
+- jti: "kim-3tu6f3dz82n91"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-j5z5e7fmkpzz7mk29v9n"  # from the cluster's records

@@ -1,0 +1,4 @@
+- jti: "eve-3afucd7xn6qs4"  # from the cluster's records
+- jti: "kim-2f9xqoszr4yvj"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-jufycjnb5bmqrq72ay4d"  # from the cluster's records

@@ -1,0 +1,65 @@
+"""This build opens what every release has stored, whole. Tests/Stored has the folders, and script/record-state writes them."""
+
+import json
+
+import pytest
+
+from programs import BIN
+from stored.checks import open_copy
+from stored.site import STORED
+from support.confinement import is_sanitized
+
+FACTS = {file.parent.name: json.loads(file.read_text()) for file in sorted(STORED.glob("*/facts.json"))}
+FOLDERS = [name for name, facts in FACTS.items() if not facts.get("only_backup")]
+BACKUPS = [name for name, facts in FACTS.items() if "backup" in facts["files"]]
+# Visits that the releases admitted, and that are refused on purpose since 0.12.0.
+STRICTER = {"a stranger at an entry before a guard": 403, "a private tenant at an SNI port without tenants": "closed"}
+
+
+@pytest.fixture
+def copy(name, tmp_path, peers):
+    if is_sanitized():
+        pytest.skip("a sanitizer's runtime must be loaded before the clock")
+    with open_copy(STORED / name, tmp_path / "copy", BIN, peers) as one:
+        yield one
+
+
+def check_server(copy):
+    copy.check_listings()
+    copy.check_usage()
+    # PIKO_BIN may name the previous release.
+    copy.check_access({} if "0.11.0" in copy.run("version") else STRICTER)
+    copy.check_no_damage()
+
+
+@pytest.mark.parametrize("name", FOLDERS)
+def test_a_state_folder_opens(copy):
+    copy.start_recorded_servers()
+    copy.check_rate_limit()
+    check_server(copy)
+    copy.check_events()
+    copy.check_machines()
+    copy.stop_servers()
+    assert not list(copy.folder.glob("*/state/peers"))
+
+    # Now the folder has what this build has saved.
+    copy.start_recorded_servers()
+    check_server(copy)
+    copy.check_events()
+    copy.check_machines()
+    copy.check_suspensions()
+    copy.stop_servers()
+    copy.check_no_damage()
+
+
+@pytest.mark.parametrize("name", BACKUPS)
+def test_a_backup_restores(copy):
+    copy.restore()
+    check_server(copy)
+    copy.check_machines()
+    copy.stop_servers()
+
+    copy.restart_restored()
+    check_server(copy)
+    copy.check_suspensions()
+    copy.stop_servers()
