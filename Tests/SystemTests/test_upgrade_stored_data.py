@@ -1,10 +1,11 @@
 """This build opens what every release has stored, whole. Tests/Stored has the folders, and script/record-state writes them."""
 
 import json
+import re
 
 import pytest
 
-from programs import BIN
+from programs import BIN, ROOT
 from stored.checks import open_copy
 from stored.site import STORED
 from support.confinement import is_sanitized
@@ -46,7 +47,7 @@ def test_a_state_folder_opens(copy):
     copy.start_recorded_servers()
     check_server(copy)
     copy.check_events()
-    copy.check_machines()
+    copy.check_exchanges()
     copy.check_suspensions()
     copy.stop_servers()
     copy.check_no_damage()
@@ -63,3 +64,10 @@ def test_a_backup_restores(copy):
     check_server(copy)
     copy.check_suspensions()
     copy.stop_servers()
+
+
+def test_every_finished_release_has_a_folder():
+    versions = re.findall(r"^## (\d+\.\d+\.\d+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    assert "0.1.0" in versions
+    unfinished = re.search(r'"([\d.]+)"', (ROOT / "Sources/Base/BuildInfo.swift").read_text())[1]
+    assert set(versions) - set(FOLDERS) <= {unfinished}

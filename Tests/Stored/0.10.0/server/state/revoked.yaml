@@ -1,0 +1,4 @@
+- jti: "eve-3a4rbujw56rt3"  # from the cluster's records
+- jti: "kim-1hgzmjt2w5yq"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-q2gx58a6qhfcdj58mqmn"  # from the cluster's records

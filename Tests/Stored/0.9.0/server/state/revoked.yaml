@@ -1,0 +1,4 @@
+- jti: "eve-20a57w1wlxjg9"  # from the cluster's records
+- jti: "kim-ig4sqkxkq5bh"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-2b6nzbvvnsbbfcmvjjp2"  # from the cluster's records
