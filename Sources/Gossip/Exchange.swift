@@ -24,6 +24,7 @@ extension GossipMachine {
         guard bytes.count <= max(1_400, configuration.packetBytesMax) else { return counters[.droppedOversized] += 1 }
         switch envelope.open(bytes, isStream: false, now: now) {
         case .dropped(let counter): counters[counter] += 1
+        case .own: joinList.noteWelcome(of: envelope.life, from: from)
         case .misdirected(let sender): welcome(sender, from)
         case .greeting(let sender, let body):
             guard let message = decode(bytes, body) else { return }
@@ -349,7 +350,7 @@ extension GossipMachine {
         }
         switch envelope.open(bytes, isStream: true, now: now) {
         case .dropped(let counter): counters[counter] += 1
-        case .misdirected, .greeting: counters[.droppedReplay] += 1
+        case .misdirected, .greeting, .own: counters[.droppedReplay] += 1
         case .message(let sender, let body):
             if let message = decode(bytes, body) { return (sender, message) }
         }

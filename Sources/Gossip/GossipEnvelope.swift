@@ -30,6 +30,8 @@ struct GossipEnvelope {
         case greeting(sender: UInt64, body: Range<Int>)
         /// Sound, but for another life: the sender does not know that this node is a new one.
         case misdirected(sender: UInt64)
+        /// This life has sent it, to an address that leads back to it.
+        case own
         case dropped(GossipCounter)
     }
 
@@ -118,7 +120,8 @@ struct GossipEnvelope {
             end -= Self.proofBytes
             guard isProven(bytes, end) else { return .dropped(.droppedSignature) }
         }
-        guard sender != life, replayGuard.accept(sender, number, isStream: isStream, now: now) else {
+        if sender == life { return .own }
+        guard replayGuard.accept(sender, number, isStream: isStream, now: now) else {
             return .dropped(.droppedReplay)
         }
         let body = Self.headerBytes..<end

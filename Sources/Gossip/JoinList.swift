@@ -2,7 +2,7 @@
 
 struct JoinList {
     var addresses: [GossipAddress] = []
-    /// The life that last answered at each address. It may advertise another one.
+    /// The life that last answered at each address. It may advertise another one. Behind NAT, it may be this node's own life.
     private var welcomers: [GossipAddress: UInt64] = [:]
 
     mutating func replace(with given: [GossipAddress], countMax: Int) {
@@ -19,7 +19,7 @@ struct JoinList {
     }
 
     func livingNode(at address: GossipAddress, in members: MemberTable) -> String? {
-        let place = members.living.first { members[$0].address == address || members[$0].life == welcomers[address] }
+        let place = ([0] + members.living).first { members[$0].address == address || members[$0].life == welcomers[address] }
         return place.map { members[$0].id }
     }
 }

@@ -14,7 +14,7 @@ extension GossipMachine {
         for address in strangers().prefix(8) { hello(address) }
     }
 
-    /// The ID of another living node that advertises this address, or has answered there.
+    /// The ID of a living node that advertises this address, or has answered there.
     public func livingNode(at address: GossipAddress) -> String? { joinList.livingNode(at: address, in: members) }
 
     /// Addresses that no living member has.

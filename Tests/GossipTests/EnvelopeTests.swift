@@ -93,7 +93,7 @@ import Testing
         #expect(receiver.open(Self.seal(sender, to: 3), isStream: false, now: Self.now) == .misdirected(sender: 1))
         // What this node sent itself.
         let own = Self.seal(receiver, to: 2)
-        #expect(receiver.open(own, isStream: false, now: Self.now) == .dropped(.droppedReplay))
+        #expect(receiver.open(own, isStream: false, now: Self.now) == .own)
         // The same key with another cluster's id proves nothing, even when the tag is forged.
         var bytes = Self.seal(sender, to: 2)
         let other = Self.envelope(9, cluster: "d")

@@ -37,6 +37,20 @@ def test_join_names_each_closed_port_and_keeps_its_token(network):
     first.sees(first.address, new.address)
 
 
+def test_new_nodes_behind_nat_find_themselves_in_their_list(network):
+    machines = [network.machine("10.1.0"), network.machine("10.2.0")]
+    public = ["203.0.113.1", "203.0.113.2"]
+    for machine, address in zip(machines, public, strict=True):
+        machine.state.mkdir(0o700)
+        network.firewall(f"-t nat -A PREROUTING -d {address} -j DNAT --to {machine.address}")
+        network.firewall(f"-t nat -A POSTROUTING -s {machine.address} -m conntrack --ctstate DNAT -j SNAT --to {address}")
+    flags = ["--cluster.join", ",".join(public), "--cluster.gossip.secret-keys", "0123456789abcdef0123456789abcdef"]
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda machine: machine.start(*flags), machines))
+        # The servers end with the threads that started them.
+        assert [machine.get("/ready").status for machine in machines] == [200, 200]
+
+
 def test_join_names_the_public_addresses_behind_nat(network):
     first, new = network.machine("10.1.0"), network.machine("10.2.0")
     network.hide(first, "203.0.113.1")

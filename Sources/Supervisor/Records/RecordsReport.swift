@@ -59,7 +59,7 @@ final class RecordsReport {
         case .waiting(.noAnswer(let address)):
             return """
                 \(neverHad); \(address) in cluster.join has not answered; start that node, or correct the list and reload; \
-                to begin a new cluster, list only running nodes
+                to begin a new cluster, list only running nodes, by the addresses that they advertise
                 """
         case .waiting(.promisedCopy(let obstacle)):
             return "\(neverHad); \(remedy(for: obstacle))"
