@@ -126,6 +126,13 @@ import Testing
         }
     }
 
+    @Test(arguments: [("/admin", "/admin.php"), (#"/\\..*"#, "/.git/config"), ("/api/.+", "/api/x")])
+    func whatALoginCoversInNginxIsHeld(path: String, request: String) {
+        let served = ingress("shop/site", ["a.test Prefix / a", "a.test Prefix /api a"])
+        let refused = ingress("shop/i", ["a.test ImplementationSpecific \(path) b"], annotations: Self.login)
+        #expect(answers([served, refused], request, "/api") == ["503", "a"])
+    }
+
     @Test func aFinalStarMeansPrefix() {
         let one = ingress("shop/i", ["a.test ImplementationSpecific /* a", "a.test Prefix /b/* b", "a.test Prefix /a(b) b"])
         #expect(answers([one], "/", "/b", "/b/x", "/bx", "/a(b)") == ["a", "b", "b", "a", "b"])

@@ -25,6 +25,10 @@ struct ForeignRequests: Equatable {
         "ssl-redirect*", "force-ssl-redirect", "redirect-to-https", "https-redirect-status-code", "hsts*", "enable-cors", "cors-*",
         // Plain connections to the Service
         "backend-protocol=http", "backend-protocol=grpc", "proxy-http-version", "service-upstream", "websocket-services",
+        // Features that are turned off, logs, and Traefik's switch for TLS
+        "use-regex=false", "canary=false", "enable-access-log", "router.tls",
+        // What GKE's controller reports
+        "backends", "url-map", "forwarding-rule", "target-proxy", "https-forwarding-rule", "https-target-proxy", "ssl-cert",
     ]
 
     private static let nginx = "nginx.ingress.kubernetes.io/"

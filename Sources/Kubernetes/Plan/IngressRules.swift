@@ -62,17 +62,36 @@ struct IngressRules {
         let rank: IngressRoutes.Rank = path.host.isEmpty ? .anyHost : .host
         let text = !path.isExact && path.text.hasSuffix("/*") ? String(path.text.dropLast()) : path.text
         guard let pattern = PathPattern(text, mayBeRegex: path.isImplementationSpecific || ingress.isUnsupported) else {
-            let reach: IngressRoutes.Reach = path.isExact ? .exact : .segments
+            // nginx reads such a path as the start of a text, so its login for "/admin" covers "/admin.php".
+            let holdsAnyText = ingress.isUnsupported && path.isImplementationSpecific && !text.isEmpty && !text.hasSuffix("/")
+            let reach: IngressRoutes.Reach = path.isExact ? .exact : holdsAnyText ? .anyText : .segments
             guard let bytes = Self.bytes(of: text, reach: reach) else { return nil }
             return leading(IngressRoutes.Rule(rank: rank, path: bytes, reach: reach), to: path.backend)
         }
-        // A served "/" replaces the hold of "/(.*)". It must not replace that of "/(admin|staff)", if this Ingress may ask for a login.
-        let givesWay = pattern.prefix.hasSuffix("/") && !(pattern.isSelective && ingress.isUnsupported)
+        // A served "/" replaces the hold of "/(.*)". It must not replace that of a narrower pattern, if this Ingress may ask for a login.
+        let isNarrower = pattern.isSelective || pattern.prefix != "/"
+        let givesWay = pattern.prefix.hasSuffix("/") && !(isNarrower && ingress.isUnsupported)
         let reach: IngressRoutes.Reach = pattern.endsAtSegment || givesWay ? .segments : .anyText
-        guard let bytes = Self.bytes(of: pattern.prefix, reach: reach) else { return nil }
+        guard let bytes = Self.bytes(of: pattern.prefix, reach: reach) else {
+            return ingress.isUnsupported ? Self.hold(nearest: pattern.prefix, rank: rank) : nil
+        }
         let outcome = "paths that start with \"\(pattern.prefix.prefix(80))\" answer 503 unless they have a rule of their own"
         complaints.append(Complaint("InvalidPath", "\"\(path.text.prefix(80))\" is a pattern, so \(outcome); use a plain path"))
         return IngressRoutes.Rule(rank: rank, path: bytes, reach: reach, isHold: true)
+    }
+
+    /// Holds the longest start of a prefix that is a valid path. Without a hold, the backend of "/" would serve it.
+    private static func hold(nearest prefix: String, rank: IngressRoutes.Rank) -> IngressRoutes.Rule {
+        var start = prefix.prefix(pathBytesMax)
+        var path = [RequestPath.slash]
+        while let slash = start.lastIndex(of: "/") {
+            if let valid = bytes(of: String(start[...slash]), reach: .anyText) {
+                path = valid
+                break
+            }
+            start = start[..<slash]
+        }
+        return IngressRoutes.Rule(rank: rank, path: path, reach: .anyText, isHold: true)
     }
 
     private func leading(_ rule: IngressRoutes.Rule, to backend: IngressObject.Backend) -> IngressRoutes.Rule {
