@@ -1,6 +1,9 @@
 """A small device turns connections away while its sockets are taken. A repeatable request then waits for one of them."""
 # ruff: noqa: F811
 
+import contextlib
+import socket
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -89,3 +92,33 @@ def test_requests_fail_over_from_a_service_that_accepts_nothing(node, real_agent
         assert [file.result().status for file in files] == [200] * FILES
         # Nobody has sat out the wait for a socket.
         assert time.monotonic() - began < 4.5 * SLOW
+
+
+def test_overlapping_requests_do_not_wait_for_a_dead_service(node, real_agent, endpoint, host):
+    """A forwarder ends each connection when the next one arrives, so some request always holds one."""
+    with socket.create_server(("127.0.0.1", 0)) as forwarder, ThreadPoolExecutor(FILES) as pool:
+
+        def forward():
+            held = []
+            with contextlib.suppress(OSError):
+                while True:
+                    held.append(forwarder.accept()[0])
+                    if len(held) > 1:
+                        held.pop(0).close()
+            held[0].close()
+
+        threading.Thread(target=forward, daemon=True).start()
+        real_agent(node.upstream, "http", endpoint, forwarder.getsockname()[1])
+        shared = Share(node.proxy, host, None)
+        began = time.monotonic()
+        first = pool.submit(shared.send, "GET")
+
+        def has_failed():
+            pool.submit(shared.send, "GET")
+            return first.done()
+
+        try:
+            wait_until(has_failed, DEADLINE, "the first answer", 0.2)
+        finally:
+            forwarder.shutdown(socket.SHUT_RDWR)
+        assert first.result().status == 502 and time.monotonic() - began < 4.5 * SLOW

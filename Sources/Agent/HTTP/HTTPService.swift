@@ -330,6 +330,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var delayedError: DialError?
     /// Where the current request stands in its service's `SlotQueue`.
     private var place = Place.outside
+    private var queueRound: UInt64 = 0
     /// Whether the current request has waited there. It does so only once, so that its last run is left for another agent.
     private var wasTurnedAway = false
     /// Set while a probe has the current request's connection.
@@ -428,7 +429,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     private func sendToService(alone: Bool = false) {
-        if place != .holding { service.queue.enter() }
+        if place != .holding { queueRound = service.queue.enter() }
         place = .holding
         if let dedicated, dedicated.isIdle {
             usedKeptConnection = true
@@ -522,7 +523,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             place = .outside
             if hasSlot { sendToService() } else { fail(self) }
         }
-        service.queue.leave(freesSlot: false)
+        service.queue.leave(enteredIn: queueRound, freesSlot: false)
     }
 
     private func leaveQueue(freesSlot: Bool) {
@@ -530,7 +531,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         place = .outside
         switch left {
         case .outside: break
-        case .holding: service.queue.leave(freesSlot: freesSlot)
+        case .holding: service.queue.leave(enteredIn: queueRound, freesSlot: freesSlot)
         case .waiting: service.queue.cancel(self)
         }
     }

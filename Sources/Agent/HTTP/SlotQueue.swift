@@ -21,6 +21,10 @@ final class SlotQueue {
     private var requests = 0
     /// The connections that the service is about to close.
     private var closes = 0
+    /// A round starts when the first request waits, and with each free slot.
+    private var round: UInt64 = 0
+    /// The requests from before this round. If they all fail, the service is dead instead of full.
+    private var awaited = 0
 
     init(_ loop: Loop, pool: UpstreamPool) {
         self.loop = loop
@@ -33,20 +37,25 @@ final class SlotQueue {
     /// Whether the service has other connections than that of the request at hand.
     var hasOthers: Bool { requests > 1 || closes > 0 || pool.count > 0 }
 
-    func enter() { requests += 1 }
+    /// Returns the round, for `leave`.
+    func enter() -> UInt64 {
+        requests += 1
+        return round
+    }
 
     /// `freesSlot`: false if the service has not accepted the request's connection.
-    func leave(freesSlot: Bool) {
+    func leave(enteredIn entry: UInt64, freesSlot: Bool) {
         requests -= 1
+        if entry < round { awaited -= 1 }
         guard !waiting.isEmpty else { return }
         // A connection that is still closing passes its slot on later.
         if pool.count > 0 || freesSlot && closes == 0 { return resumeFirst() }
-        if requests == 0, closes == 0 { giveUp() }
+        if awaited == 0, closes == 0 { giveUp() }
     }
 
     /// `resume` runs once, unless the owner cancels. The owner must leave next, which may run it at once.
     func wait(_ owner: AnyObject, resume: @escaping (_ hasSlot: Bool) -> Void) {
-        if waiting.isEmpty { timer?.schedule(after: Self.patience) }
+        if waiting.isEmpty { startRound() }
         waiting.append((ObjectIdentifier(owner), resume))
     }
 
@@ -64,8 +73,14 @@ final class SlotQueue {
     }
 
     private func resumeFirst() {
-        timer?.schedule(after: Self.patience)
         waiting.removeFirst().resume(true)
+        startRound()
+    }
+
+    private func startRound() {
+        round += 1
+        awaited = requests
+        timer?.schedule(after: Self.patience)
     }
 
     private func giveUp() {
