@@ -36,6 +36,7 @@ import Testing
         Row(field: .location, sent: "http://cam:99999/x", seen: "http://cam:99999/x", service: "cam"),
         Row(field: .location, sent: "http://10.0.0.7:80/x", seen: "//shop.example.com:8000/x", service: "", address: "10.0.0.7"),
         Row(field: .location, sent: "http://10.0.0.7/x", seen: "//shop.example.com:8000/x", address: "10.0.0.7"),
+        Row(field: .location, sent: "https://10.0.0.7/sso", seen: "https://10.0.0.7/sso", service: "", address: "10.0.0.7:3000"),
         Row(field: .location, sent: "http://10.0.0.7:81/x", seen: "http://10.0.0.7:81/x", service: "", address: "10.0.0.7"),
         Row(field: .refresh, sent: "0; URL=http://localhost:3000/x", seen: "0; URL=//shop.example.com:8000/x"),
         Row(field: .refresh, sent: "1.5,url = 'http://localhost:3000'", seen: "1.5,url = '//shop.example.com:8000'"),

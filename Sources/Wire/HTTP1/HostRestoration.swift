@@ -41,7 +41,10 @@ public struct HostRestoration: Sendable {
         guard !client.isEmpty, let url = AbsoluteURL(value) else { return output.append(value) }
         let named = HostAndPort(value.extracting(url.authority))
         let namesTLS = url.isSecure ?? isSecure
-        guard leads(named, withTLS: namesTLS, to: service) || leads(named, withTLS: namesTLS, to: address) else {
+        // Beside a service on a port of its own, the machine's usual ports belong to another program.
+        let hasUsualPort = address?.port(isSecure: isSecure) == HostAndPort.usualPort(isSecure: isSecure)
+        let namesService = leads(named, withTLS: namesTLS, to: service, ownsUsualPorts: true)
+        guard namesService || leads(named, withTLS: namesTLS, to: address, ownsUsualPorts: hasUsualPort) else {
             return output.append(value)
         }
         if namesTLS != isSecure { output.append(value.extracting(0..<url.authority.lowerBound - 2)) }
@@ -50,12 +53,12 @@ public struct HostRestoration: Sendable {
         output.append(value.extracting(url.authority.upperBound..<value.count))
     }
 
-    private func leads(_ named: HostAndPort, withTLS: Bool, to own: HostAndPort?) -> Bool {
+    private func leads(_ named: HostAndPort, withTLS: Bool, to own: HostAndPort?, ownsUsualPorts: Bool) -> Bool {
         guard let own, named.host == own.host else { return false }
         let port = named.port(isSecure: withTLS)
         if port == own.port(isSecure: isSecure) { return true }
         // A redirect to the other scheme names that scheme's own port, not the one of the service.
-        return withTLS != isSecure && port == HostAndPort.usualPort(isSecure: withTLS)
+        return ownsUsualPorts && withTLS != isSecure && port == HostAndPort.usualPort(isSecure: withTLS)
     }
 
     private func writeRefresh(_ value: Span<UInt8>, into output: inout ByteBuffer) {
