@@ -84,6 +84,7 @@ enum AffinityCookie {
 
     /// A shared cache would hand the cookie to every visitor.
     static func keepPrivate(_ head: borrowing Head, _ bytes: Span<UInt8>, for client: ProxyConnection, isSetHere: Bool) {
+        if client.responseEdits.isPrivate { return }
         // A rule that decides about caching drops the mark of the worker that has set the cookie.
         let dropsMark = client.request.visit?.policy.decidesCaching == true
         if isSetHere || dropsMark && hasCookie(head, bytes) { PrivateResponse.mark(&client.responseEdits) }
