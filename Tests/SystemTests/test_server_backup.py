@@ -281,6 +281,10 @@ def test_tenant_files_with_their_keys_and_variables_survive_two_restores(machine
         for tenant, user, expected in ("a", "ada", 101), ("b", "bob", 101), ("a", "eve", 401):
             credential = token(KEY + tenant, sub=user)
             assert tunnel_status(Connection(node.upstream), "piko", "app", credential, ("x-piko-tenant-id", tenant)) == expected
+    for tenant in (node.state / "restored-tenants").glob("*.yaml"):
+        tenant.unlink()
+    done = piko("server", "backup", file, *node.control)
+    assert done.returncode == 1 and "tenants' files" in done.stderr, done
 
 
 def test_errors_say_what_is_wrong_and_change_nothing(joined, machine, tmp_path):

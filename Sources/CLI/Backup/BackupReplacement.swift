@@ -2,6 +2,7 @@
 
 import PikoOwners
 import PikoRecords
+import PikoServerSettings
 
 /// A backup replaces a file only if nothing is lost by that.
 enum BackupReplacement {
@@ -25,15 +26,21 @@ enum BackupReplacement {
         }
         guard let saved = try? records(in: earlier), let current = try? records(in: backup) else { return newerVersion }
         let lost = saved.all.filter { isLasting($0) && !current.includes($0) }
-        if lost.isEmpty { return nil }
-        let kinds = Set(lost.map(\.key.kind.text)).sorted().joined(separator: ", ")
+        var kinds = Set(lost.map(\.key.kind.text)).sorted()
+        // Files have no history, so one that is gone may have been removed on purpose. An unmounted folder loses them all.
+        if hasTenantFiles(earlier), !hasTenantFiles(backup) { kinds.append("tenants' files") }
+        if kinds.isEmpty { return nil }
         return """
-            has changes that this server lacks (\(kinds)); if the server has lost them, restore that file; \
+            has changes that this server lacks (\(kinds.joined(separator: ", "))); if the server has lost them, restore that file; \
             otherwise move the file away, or choose another name
             """
     }
 
     private static func isLasting(_ record: Record) -> Bool { record.expires == nil && !memberKinds.contains(record.key.kind) }
+
+    private static func hasTenantFiles(_ backup: BackupArchive) -> Bool {
+        backup.files(in: "state/\(StateCollector.tenantsFolder)").keys.contains { TenantFile.tenant(of: $0) != nil }
+    }
 
     private static func records(in backup: BackupArchive) throws(RecordFile.UnknownVersion) -> RecordMap {
         guard let bytes = backup.files["state/\(RecordFile.name)"] else { return RecordMap() }
