@@ -3,6 +3,7 @@ internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelperJobs
 internal import PikoHelpers
 internal import PikoNodeState
 internal import PikoOwners
@@ -40,7 +41,8 @@ enum ServerCheck {
     private static func closingDefaults(_ config: ServerConfig, _ owners: StoredOwners) -> [String] {
         var whole = config
         whole.upstream.tenants += owners.tenants
-        return ClosingDefaults.lines(whole).map { VisibleText.escaping($0) }
+        let hasPublicAddress = SocketAddress.ofMachine.contains { $0.ip.isPublic }
+        return ClosingDefaults.lines(whole, hasPublicAddress: hasPublicAddress).map { VisibleText.escaping($0) }
     }
 
     private static func describe(_ invocation: Invocation, _ environment: [String: String]) throws(CommandFailure) -> String {

@@ -29,7 +29,7 @@ package struct StoredSettings {
         (self.invocation, self.environment) = (invocation, environment)
         file = try ServerConfig.file(invocation, FileContents.read)
         // A full disk or a power cut leaves such a file, and the defaults would open every port.
-        if let file, file.bytes.isEmpty { throw Self.blank(file.name) }
+        if let file, file.bytes.allSatisfy({ " \t\r\n".utf8.contains($0) }) { throw Self.blank(file.name) }
         given = try SettingValues(invocation, file: file, environment: environment)
         let isNamed = !given["server.state_dir"].isEmpty
         // Someone who describes a server may not mean the node in the default folder. See `refuseIgnoredNode`.

@@ -278,6 +278,8 @@ public struct ServerConfig: Configuration {
         proxy.visitors.deriveDefaults(given)
     }
 
+    public var unsetKeys: [String] { proxy.visitors.unsetKeys }
+
     /// A missing key file disables only its tenant, until the file appears.
     public mutating func judgeFiles(isStrict: Bool) throws(ConfigError) {
         let problems = unread

@@ -131,7 +131,7 @@ final class Readiness {
         if let failure = settings.failure, state.holdsPorts || state.closure == .sharedGuard {
             return "cannot use the shared settings: \(failure); fix that and reload"
         }
-        return settings.isProxyClosed ? "a mistake in proxy.auth denies all access; see piko server status problems" : nil
+        return settings.isProxyClosed ? "a mistake in the settings denies all access; see piko server status problems" : nil
     }
 
     // MARK: Applying

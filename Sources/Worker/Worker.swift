@@ -121,7 +121,7 @@ final class Worker {
         let admin = AdminPort(
             HTTPContext(loop, settings: .own), nodeID: setup.nodeID, telemetry: telemetry, admission: admission,
             authentications: authentications, hopProof: hopProof, nodes: nodes, tls: tls, questions: questions, connections: connections)
-        admin.hidesStatusFromPublic = config.hidesStatusFromPublic
+        admin.hidesStatusFromPublic = PrivatePorts.includeAdmin(config)
         ports = (proxy, upstream, admin)
         fleet = WorkerFleet(proxy: proxy, upstream: upstream, supervisor: supervisor)
         udp = UDPPorts(proxy, tunnels: tunnels, supervisor: supervisor, key: setup.directKey)
@@ -183,7 +183,7 @@ final class Worker {
         let hopProof = HopProof(keys: setup.clusterKeys, nodeID: setup.nodeID)
         ports.proxy.hopProof = hopProof
         ports.admin.hopProof = hopProof
-        ports.admin.hidesStatusFromPublic = config.hidesStatusFromPublic
+        ports.admin.hidesStatusFromPublic = PrivatePorts.includeAdmin(config)
         nodes.links.use(clusterKeys: setup.clusterKeys)
     }
 

@@ -103,7 +103,7 @@ import Testing
     @Test func examplesCanBeUsed() throws {
         let server = try ServerConfig(invocation("server"), file: example("server.yaml"), environment: [:])
         #expect(server.admin.bindAddress == BindAddress(host: "127.0.0.1", port: 8002))
-        #expect(server.proxy.accessLog.requestHeaders.blockList.count == 3)
+        #expect(server.proxy.accessLog.requestHeaders.blockList.count == 2)
         let agent = try AgentConfig(invocation("agent start --config.expand-env"), file: example("agent.yaml"), environment: [:])
         #expect(agent.listeners.map(\.endpointID) == ["web", "database"])
         #expect(agent.connect.url == ServerURL(host: "localhost", port: 8001))

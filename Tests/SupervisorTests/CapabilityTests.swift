@@ -20,7 +20,10 @@ import Testing
             ("0.6.0+access+members+records+claims", [.claims, .records, .members, .access, .events]),
             ("0.8.0+hosting+access+members+records+claims", Capability.allCases.filter { ![.v9, .v10, .v11, .v12].contains($0.release) }),
             ("0.9.0+disks+hosting+access+members+records+claims", Capability.allCases.filter { ![.v10, .v11, .v12].contains($0.release) }),
-            ("0.10.0+unattended+disks+hosting+access+members+records+claims", Capability.allCases.filter { ![.v11, .v12].contains($0.release) }),
+            (
+                "0.10.0+unattended+disks+hosting+access+members+records+claims",
+                Capability.allCases.filter { ![.v11, .v12].contains($0.release) }
+            ),
             (Release.markedVersion, Capability.allCases),
             ("", Capability.allCases),
         ]

@@ -46,8 +46,9 @@ def status_or_closed(address):
         return "closed"
 
 
-def test_a_file_of_zero_bytes_starts_no_server(tmp_path):
-    (tmp_path / "server.yaml").touch()
+@pytest.mark.parametrize("text", ["", "\n"])
+def test_an_empty_file_starts_no_server(tmp_path, text):
+    (tmp_path / "server.yaml").write_text(text)
     for words in ["server"], ["server", "check"]:
         assert "write {}" in refusal(piko(*words, "--config.path", tmp_path / "server.yaml"))
 
@@ -111,13 +112,25 @@ def test_apply_and_the_api_refuse_and_change_nothing(joined, tmp_path):
     assert node.apply({"proxy": {"ports": [entry(free_port(), route="sni")]}}).returncode == 0
     assert "tenants: public" in (node.state / "shared.yaml").read_text()
 
+    null = '{"access": {"allow": null}}', EMPTY
     revision = api("PUT", "tenants/acme", {"access": NEAR})["revision"]
-    for text, message in ("access: {allow: []}", EMPTY), ("access:\n  allow:\n", EMPTY), (INHERITING, "repeat the guard"):
+    for text, message in ("access: {allow: []}", EMPTY), ("access:\n  allow:\n", EMPTY), (INHERITING, "repeat the guard"), null:
         file.write_text(text)
         assert message in refusal(piko("tenants", "put", "acme", file, *node.control))
     api("PATCH", "tenants/acme", {"proxy_access": {"allow": []}}, status=400)
     assert api("GET", "tenants/acme")["revision"] == revision
     api("PATCH", "tenants/acme", {"access": {"allow": None}})
+
+
+def test_a_ban_of_one_address_lifts_no_later_guard(new_node):
+    ban = {"match": "ada-model", "access": {"deny": ["203.0.113.9"]}}
+    node = new_node(workers=1, config=rules(ban, GUARD))
+    assert ask(node, "ada-model").status == 403
+    configure(node, rules(ban | {"timeout": "1m"}, GUARD))
+    assert "repeat the guard" in refused_change(node, "reload")
+    configure(node, rules(ban | {"access": ban["access"] | EVERYONE}, GUARD))
+    changed(node, "reload")
+    assert ask(node, "ada-model").status == 502
 
 
 def test_a_list_in_use_gets_the_later_guard_but_cannot_change(new_node):

@@ -130,6 +130,8 @@ def test_an_upgrade_does_not_cut_off_public_members(network, monkeypatch):
         first.start("--config.path", config)
         second.start("--cluster.join", first.address)
     wait_together(first, second)
+    notes = first.ask("server", "check")
+    assert "nodes at public addresses are ignored" in notes and "public addresses need an admin key" in notes, notes
     upgrade = ["server", "upgrade", "--binary", BIN / "piko", *first.control]
     done = first.piko(*upgrade)
     assert done.returncode == 1 and f"add {second.address}:8003 to cluster.join" in done.stderr, done

@@ -89,6 +89,7 @@ final class AgentProgram {
             context.logger.error(.main, "a setting is wrong, and will be refused at the next reload") {
                 $0.field("key", error.key)
                 $0.field("err", error.message)
+                if error.isEmptyAllowList { $0.field("hint", "until then, this listener admits nobody") }
             }
         }
         if let reason = reading.whyNotTheFile {

@@ -6,8 +6,20 @@ import PikoServerSettings
 /// Version 0.11.0 let those visitors in, so an operator reads these lines before an upgrade.
 enum ClosingDefaults {
     /// `config` has all tenants.
-    static func lines(_ config: ServerConfig) -> [String] {
-        InheritedGuard.all(in: config).map { "Warning: \($0.warning)" } + notes(config).map { "Note: \($0)" }
+    static func lines(_ config: ServerConfig, hasPublicAddress: Bool) -> [String] {
+        let notes = notes(config) + (hasPublicAddress ? notesOnPublicAddresses(config) : [])
+        return InheritedGuard.all(in: config).map { "Warning: \($0.warning)" } + notes.map { "Note: \($0)" }
+    }
+
+    private static func notesOnPublicAddresses(_ config: ServerConfig) -> [String] {
+        var notes: [String] = []
+        if PrivatePorts.includeGossip(config) {
+            notes.append("cluster.gossip: nodes at public addresses are ignored, unless you set a cluster key or cluster.join")
+        }
+        if PrivatePorts.includeAdmin(config) {
+            notes.append("admin: public addresses need an admin key for /status and /api, unless you set admin.auth or admin.access.allow")
+        }
+        return notes
     }
 
     private static func notes(_ config: ServerConfig) -> [String] {
@@ -16,6 +28,9 @@ enum ClosingDefaults {
         for (index, port) in config.proxy.ports.enumerated() where port.lacksTenants {
             guard let tenant = tenants.first(where: { !port.admits(TenantAccess($0)) }) else { continue }
             notes.append("proxy.ports.\(index): leaves out private tenants, such as \(tenant.id); to reach them there, write tenants: all")
+        }
+        if !config.cluster.join.isEmpty, config.cluster.readyTimeout == ServerConfig().cluster.readyTimeout {
+            notes.append("cluster.join: a node with a state folder, a key and no records starts serving only once all of these answer")
         }
         guard config.server.domain.isEmpty else { return notes }
         let visitors = config.proxy.visitors

@@ -166,7 +166,7 @@ enum TenantCommands {
         guard case .map = root.content else {
             throw CommandFailure("piko: \(file.name): has no keys; write {} for a tenant without settings")
         }
-        let emptyLists = EmptyAllowLists.mistakes(in: root, fileName: file.name, nullRemoves: true)
+        let emptyLists = EmptyAllowLists.mistakes(in: root, fileName: file.name)
         if let mistake = (MissingDash.mistakes(in: root, fileName: file.name) + emptyLists).first {
             throw CommandFailure("piko: \(mistake.message)")
         }

@@ -34,6 +34,8 @@ public protocol Configuration: Equatable, Sendable {
     static var schema: Schema<Self> { get }
     /// Sets the defaults that depend on other keys. Does nothing by default.
     mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError)
+    /// The keys that a printed file leaves out, because their value would mean something else if it were written. None by default.
+    var unsetKeys: [String] { get }
     /// Takes what a command's arguments say, and checks what the command needs. By default nothing.
     mutating func complete(_ invocation: Invocation) throws(ConfigError)
     /// Takes what lies in files that the configuration names. By default nothing.
@@ -60,6 +62,8 @@ extension Configuration {
     public mutating func tolerate(_ errors: [ToleratedError]) {}
 
     public mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) {}
+
+    public var unsetKeys: [String] { [] }
 
     public mutating func complete(_ invocation: Invocation) throws(ConfigError) {}
 

@@ -3,17 +3,18 @@
 import PikoBase
 import PikoConfig
 
-extension ServerConfig {
+/// What a configuration keeps from public addresses.
+package enum PrivatePorts {
     /// Whether gossip from public addresses is ignored. Without a key, anyone who is heard can join and receive requests.
-    package var ignoresPublicGossip: Bool {
-        let gossip = cluster.gossip
+    package static func includeGossip(_ config: ServerConfig) -> Bool {
+        let gossip = config.cluster.gossip
         let hasKey = !gossip.secretKeys.isEmpty || !gossip.secretKeyFiles.isEmpty
-        return !hasKey && cluster.join.isEmpty && !Self.namesHost(gossip.bindAddress, gossip.advertiseAddress)
+        return !hasKey && config.cluster.join.isEmpty && !namesHost(gossip.bindAddress, gossip.advertiseAddress)
     }
 
     /// Whether the admin port refuses `/status` and `/api` to public addresses, except to members and admin keys.
-    package var hidesStatusFromPublic: Bool {
-        openPorts.contains { $0.kind == .admin } && !Self.namesHost(admin.bindAddress, admin.advertiseAddress)
+    package static func includeAdmin(_ config: ServerConfig) -> Bool {
+        config.openPorts.contains { $0.kind == .admin } && !namesHost(config.admin.bindAddress, config.admin.advertiseAddress)
     }
 
     private static func namesHost(_ bound: BindAddress, _ advertised: AdvertiseAddress) -> Bool {

@@ -53,7 +53,15 @@ public struct EndpointRule: SettingItem {
     public var requiresToken: Bool { !token.isEmpty }
     public var affinity: AffinityChoice? { AffinityChoice(rawValue: affinityText) }
     /// Whether it decides who may visit.
-    public var isGuard: Bool { hasLogin || hasForwardAuth || requiresToken || !access.allow.isEmpty || !access.deny.isEmpty }
+    public var isGuard: Bool { guardLevel != .none }
+
+    /// How far an entry limits its visitors. An entry is no exception to a later one of a higher level.
+    enum GuardLevel: Comparable { case none, bansSome, admitsSome }
+
+    var guardLevel: GuardLevel {
+        if hasLogin || hasForwardAuth || requiresToken || !access.allow.isEmpty { return .admitsSome }
+        return access.deny.isEmpty ? .none : .bansSome
+    }
 
     /// Whether it sets headers, whose values may be secrets.
     public var givesValues: Bool { !requestHeaders.set.isEmpty || !responseHeaders.set.isEmpty }

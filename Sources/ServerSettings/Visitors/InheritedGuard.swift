@@ -1,4 +1,5 @@
 // An entry of `endpoints` without a guard is no exception to a later guard: its endpoints get that guard too (`RuleList`).
+// The same holds for an entry that only bans addresses.
 //
 // Version 0.11.0 serves those endpoints in public. So a list may keep such an entry, but no change may bring one or leave one in.
 
@@ -16,7 +17,7 @@ package struct InheritedGuard: Equatable, Sendable {
         repeat the guard in that entry, or move the guard above it; to make it public, give it access: {allow: [0.0.0.0/0, "::/0"]}
         """
 
-    package var description: String { "\"\(match)\" has no guard, but stands before the guard of \"\(guardMatch)\"" }
+    package var description: String { "\"\(match)\" admits strangers, but stands before the guard of \"\(guardMatch)\"" }
 
     /// For a list that is in use.
     package var warning: String { "\(key): \(description), which applies to it as well; \(Self.cure)" }
@@ -26,9 +27,10 @@ package struct InheritedGuard: Equatable, Sendable {
         // A longer list is an error of its own.
         guard rules.count > 1, rules.count <= EndpointRule.countMax else { return [] }
         let guards = rules.indices.filter { rules[$0].isGuard }.map { (index: $0, pattern: EndpointPattern(rules[$0].match)) }
-        return rules.indices.filter { !rules[$0].isGuard }.compactMap { index in
+        return rules.indices.filter { rules[$0].guardLevel != .admitsSome }.compactMap { index in
             let own = EndpointPattern(rules[index].match)
-            let later = guards.first { $0.index > index && looksLikeException(own, to: $0.pattern, hasDomain: hasDomain) }
+            let stricter = guards.lazy.filter { $0.index > index && rules[$0.index].guardLevel > rules[index].guardLevel }
+            let later = stricter.first { looksLikeException(own, to: $0.pattern, hasDomain: hasDomain) }
             return later.map { InheritedGuard(key: "\(key).\(index)", match: rules[index].match, guardMatch: rules[$0.index].match) }
         }
     }

@@ -3,7 +3,7 @@
 /// The operator's list, or a tenant's.
 enum RuleList<Rule: ListedRule> {
     /// For each of the endpoint's whole names: the first entry that matches, and the guards that it hides (`RuleMistakes`).
-    /// If that entry has no guard, the next guard that matches applies too (`InheritedGuard`).
+    /// If that entry has no guard or only bans addresses, the next stricter guard that matches applies too (`InheritedGuard`).
     /// An entry that is meant for another owner is no exception to the guards that are meant for this one.
     static func entries(of list: [Rule], for names: [String], hasDomain: Bool = false) -> [Rule] {
         let firsts = Set(names.map(EndpointPattern.Name.init).compactMap { name in list.firstIndex { $0.pattern.matches(name) } })
@@ -30,7 +30,9 @@ enum RuleList<Rule: ListedRule> {
         for index in candidates {
             let rule = list[index]
             guard found.isEmpty || rule.config.isGuard, rule.pattern.matches(name) else { continue }
-            if let last = found.last, list[last].config.isGuard, list[last].pattern.hiddenPart(of: rule.pattern) == nil { continue }
+            if let last = found.last.map({ list[$0] }), last.config.guardLevel >= rule.config.guardLevel {
+                if last.pattern.hiddenPart(of: rule.pattern) == nil { continue }
+            }
             found.append(index)
         }
         return found

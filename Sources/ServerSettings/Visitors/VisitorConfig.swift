@@ -38,6 +38,8 @@ public struct VisitorConfig: Equatable, Sendable {
         keepsSharedCookies = given.has("proxy.drop_shared_cookies") && !dropsSharedCookies
     }
 
+    var unsetKeys: [String] { dropsSharedCookies || keepsSharedCookies ? [] : ["proxy.drop_shared_cookies"] }
+
     static let keptCookiesSetting = Setting<ServerConfig>("derived.keeps_shared_cookies", \.proxy.visitors.keepsSharedCookies, "")
 
     static let settings: [Setting<VisitorConfig>] = [

@@ -176,7 +176,8 @@ final class Cluster {
     /// An address in `cluster.join` at which no live node is known. A node's version arrives after the node, and says whether to ask it.
     var silentJoinAddress: String? {
         join.silence { address in
-            guard let id = machine.livingNode(at: GossipAddress(address.description)), let other = known[id] else { return false }
+            guard let id = machine.livingNode(at: GossipAddress(address.description)) else { return false }
+            guard let other = known[id] else { return id == self.id }
             return !other.version.isEmpty && (other.status == .active || other.status == .draining)
         }
     }
@@ -217,7 +218,7 @@ final class Cluster {
             log.warn(
                 .gossip, "no cluster.gossip.secret_keys: anyone who reaches the gossip port can join this cluster and receive its requests"
             ) {
-                if config.ignoresPublicGossip { $0.field("except", "public addresses") }
+                if PrivatePorts.includeGossip(config) { $0.field("except", "public addresses") }
                 $0.field("gossip_addr", port.address.description)
                 $0.field("hint", "set cluster.gossip.secret_keys; for a single server, set cluster.gossip.bind_addr to 127.0.0.1:8003")
             }

@@ -7,14 +7,14 @@ import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
 
-/// Applies `ServerConfig.ignoresPublicGossip`.
+/// Applies `PrivatePorts.includeGossip`.
 struct PublicGossip {
     /// Packets and connections.
     private(set) var ignored: UInt64 = 0
     private var warning = WarningLimit()
 
     mutating func admits(_ sender: SocketAddress, _ config: ServerConfig, at now: Instant, log: Logger) -> Bool {
-        guard sender.ip.isPublic, config.ignoresPublicGossip else { return true }
+        guard sender.ip.isPublic, PrivatePorts.includeGossip(config) else { return true }
         ignored += 1
         if warning.isDue(now) {
             log.warn(.gossip, "gossip from a public address is ignored, because the cluster has no key") {
@@ -27,7 +27,7 @@ struct PublicGossip {
 
     /// Refuses settings with which the node would stop hearing one of its members.
     static func checkMembers(_ others: [GossipNode], _ config: ServerConfig) throws(StateError) {
-        guard config.ignoresPublicGossip else { return }
+        guard PrivatePorts.includeGossip(config) else { return }
         for other in others where other.status != .left && SocketAddress(text: other.address.text)?.ip.isPublic == true {
             throw StateError(
                 """

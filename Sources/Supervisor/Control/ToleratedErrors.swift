@@ -39,7 +39,7 @@ extension GenerationSetup {
         guard !ports.isEmpty else { return }
         log.log(ports.contains { $0.kind != .proxy } ? .warn : .info, .server, "ports are open to the network without a token") { line in
             for port in ports {
-                let who = port.kind == .admin && config.hidesStatusFromPublic ? "anyone in a private network" : "anyone"
+                let who = port.kind == .admin && PrivatePorts.includeAdmin(config) ? "anyone in a private network" : "anyone"
                 line.field(port.kind.name, "\(port.address.settingText): \(who) can \(port.risk)")
             }
             line.field("hint", "require tokens (piko token --help), or listen on 127.0.0.1 if only this machine needs the port")

@@ -1,3 +1,12 @@
+# A list whose last entry is commented out is null, and null would remove the list.
+- name: Refuse an empty allow list
+  ansible.builtin.assert:
+    that: "'allow\": null' not in piko_server_settings | to_json"
+    fail_msg: >-
+      An allow list in piko_server_settings is empty, which would admit everyone. Add an address. To remove the list, delete its
+      key here, and set it to null with piko server apply.
+    quiet: true
+
 - name: Try the fleet's settings
   ansible.builtin.include_tasks: put.yaml
   vars:
