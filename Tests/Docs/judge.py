@@ -52,7 +52,9 @@ def by_command(text, command, environment, expected=0):
 
 
 def server(text, environment):
-    return by_command(text, ["piko", "server", "check", "--config.expand-env", "--config.path"], environment)
+    # The default state folder may belong to the document's server, whose domain a fragment lacks.
+    with tempfile.TemporaryDirectory() as state:
+        return by_command(text, ["piko", "server", "check", "--config.expand-env", "--config.path"], {**environment, "XDG_STATE_HOME": state})
 
 
 def agent(text, environment):

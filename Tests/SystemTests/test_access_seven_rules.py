@@ -18,6 +18,7 @@ from programs import BIN, SLOW
 from support.api import Api, new_key
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, DOMAIN, JoinedCluster, Member, joined  # noqa: F401
+from support.ports import free_port
 from support.tokens import bearer
 
 OFFICE = ["203.0.113.0/24"]
@@ -328,7 +329,7 @@ def test_a_nodes_file_hides_no_applied_guard(joined: Any) -> None:
 def test_a_node_that_cannot_apply_the_settings_applies_their_guards(joined: Any) -> None:
     first, second = joined(2).nodes
     second.server.expected_errors.append("Address already in use")
-    with socket.create_server((second.host, 0)) as taken:
+    with socket.create_server((second.host, free_port())) as taken:
         ports = [{"bind_addr": f"{first.host}:{taken.getsockname()[1]}", "endpoint_id": "db"}]
         done = first.apply({"proxy": {"ports": ports}, "endpoints": [{"match": "wiki", "token": "required"}]})
         assert done.returncode == 1 and [visit(second, name).status for name in ("wiki", "shop")] == [401, 502]

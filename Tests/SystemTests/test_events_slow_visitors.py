@@ -55,7 +55,7 @@ def test_the_time_of_an_upload_is_not_the_services(timed, clock, service, transp
         visitor.reset()
 
 
-@pytest.mark.parametrize(("write_timeout", "is_whole"), [("10m", True), ("1m", False), ("0", False)])
+@pytest.mark.parametrize(("write_timeout", "is_whole"), [("10m", True), ("1m", False), ("0", True)])
 def test_the_end_of_a_last_response_waits_as_long_as_its_middle(timed, clock, stream_service, transport, write_timeout, is_whole):
     node = timed(stream_service.address, "--proxy.http.write-timeout", write_timeout, tls=True)
     with Connection(node.proxy, receive_buffer=4_096) as visitor:

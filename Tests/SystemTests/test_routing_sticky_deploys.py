@@ -101,7 +101,9 @@ def test_the_libraries_say_that_they_stop(clusters, library, replicas, tmp_path,
         else:
             application = library("serve", node.upstream_url)
         wait_until(lambda: listener_notes(node, node), DEADLINE, "the listener")
+        # The note comes before the client has its answer, and so before it has a session to stop.
         if kind == "python":
+            assert request(node.proxy, host=f"{ENDPOINT}.example.com").status == 200
             application.send_signal(signal.SIGINT)
         else:
             application.tell("cancel")

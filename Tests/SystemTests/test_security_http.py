@@ -211,7 +211,7 @@ def test_row_09_injection_in_requests(node, recorder, host, head):
 
 @pytest.mark.parametrize("answer", [
     b"HTTP/1.1 200 OK\r\nX: a\x00b\r\nContent-Length: 0\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\r\n\r\n", b"HTTP/1.1 200 O\x00K\r\nContent-Length: 0\r\n\r\n",
-    b"HTTP/1.1 200 OK\r\n folded: x\r\nContent-Length: 0\r\n\r\n", b"HTTP/1.1 200 OK\r\nX : y\r\nContent-Length: 0\r\n\r\n", b"HTTP/2 200 OK\r\n\r\n", b"nonsense\r\n\r\n",
+    b"HTTP/1.1 200 OK\r\n Content-Length: 5\r\n\r\nhello", b"HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", b"HTTP/2 200 OK\r\n\r\n", b"nonsense\r\n\r\n",
     b"HTTP/1.1 20 OK\r\n\r\n", b"HTTP/1.1 2000 OK\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nx",
     b"HTTP/1.1 200 OK\r\nContent-Length:\r\n 5\r\n\r\nhello", b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n", b"HTTP/1.1 200 OK\r\nTransfer-Encoding: xchunked\r\n\r\nx",
     b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: upgrade\r\n\r\n", b"",

@@ -96,7 +96,7 @@ def visit(node, host, numbers):
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(Connection(node.proxy, DEADLINE)) for _ in range(4)]
         for number in numbers:
-            assert clients[number % 4].request("GET", f"/visit-{number}-{PADDING}-end", [("X-Padding", PADDING)], host=host).status == 200
+            assert clients[number % 4].request("GET", f"/visit-{number}-{PADDING}-end", [("User-Agent", PADDING)], host=host).status == 200
 
 
 def dropped(node):

@@ -156,7 +156,8 @@ def wrong_streams(model: Model, still_open: Answers, closed: Answers, named: set
 
 def wrong_explanation(probe: Probe, answer: Answer | None, said: Any) -> Iterator[Violation]:
     """`said` is what `piko explain` says about the place. It does not know which tokens are valid."""
-    is_listed = all(not guard["allow_ip"] or probe.source in str(guard["allow_ip"]) for guard in said["guards"])
+    lists = [guard["allow_ip"] for guard in said["guards"] if guard["allow_ip"]]
+    is_listed = all("0.0.0.0/0" in blocks or probe.source in str(blocks) for blocks in lists)
     is_denied = any(probe.source in guard["deny_ip"] for guard in said["guards"])
     is_open = said["agents"] and not said["refusal"] and is_listed and not is_denied
     if answer:

@@ -152,6 +152,7 @@ class Steps:
     def end_exempted(self, who: int, successor: Kind | None) -> None:
         if owner := self.pick(who, *PEOPLE):
             exemption = self.changes.new_rule(f"{owner.word}*" if owner.tenant else f"{owner.word}-*", Effect.TIMEOUT)
+            exemption.is_exception = True
             self.changes.apply_rules(self.node, [exemption, self.changes.new_rule("*", Effect.OFFICE_ONLY)])
             self.check()
             earlier = self.model.living()

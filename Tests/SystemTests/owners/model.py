@@ -152,6 +152,8 @@ class Rule:
     pattern: str
     effect: Effect
     value: str = ""
+    # An entry before a guard must say that it admits everyone.
+    is_exception: bool = False
 
     def matches(self, owner: Owner, endpoint: str) -> bool:
         name = owner.full_name(endpoint) if "/" in self.pattern else endpoint
@@ -166,7 +168,8 @@ class Rule:
             Effect.COOKIE: {"response_headers": {"set": {"Set-Cookie": f"a=b; Domain={DOMAIN}"}}},
             Effect.TIMEOUT: {"timeout": "5m"},
         }
-        return {"match": self.pattern, **keys[self.effect]}
+        everyone = {"access": {"allow": ["0.0.0.0/0", "::/0"]}} if self.is_exception else {}
+        return {"match": self.pattern, **everyone, **keys[self.effect]}
 
 
 @dataclass(frozen=True)
