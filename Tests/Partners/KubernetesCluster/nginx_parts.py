@@ -22,11 +22,12 @@ def annotated(name, host, path, backend, annotations):
 
 def logins(cluster):
     client, login = shop(cluster), {NGINX + "auth-url": "https://sso.shop.test/auth"}
+    # The served Ingress comes last. Until a controller has seen the others, it would rightly serve all paths.
     apply("shop", service("portal"),
-          annotated("portal", "portal.shop.test", "/", "portal", {NGINX + "proxy-body-size": "8m"}),
           annotated("portal-admin", "portal.shop.test", "/admin", "portal", login),
           annotated("portal-api", "portal.shop.test", "/api(/|$)(.*)", "portal", login | {NGINX + "use-regex": "true"}),
-          annotated("staff", "staff.shop.test", "/", "portal", login))
+          annotated("staff", "staff.shop.test", "/", "portal", login),
+          annotated("portal", "portal.shop.test", "/", "portal", {NGINX + "proxy-body-size": "8m"}))
 
     def status(name):
         return json.dumps(cluster.get("shop", f"ingresses/{name}")["status"])
