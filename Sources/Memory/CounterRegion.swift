@@ -176,10 +176,10 @@ public final class CounterRegion {
     }
 
     /// The sum over all slabs in use. When a fold comes between, it is read again, a bounded number of times.
-    public func read() -> CounterSnapshot {
+    public func read(triesMax: Int = 100) -> CounterSnapshot {
         let sequence = unsafe region.words(from: Word.sequence, count: 1)
         var snapshot = CounterSnapshot(fixed: [], rows: [])
-        for _ in 0..<100 {
+        for _ in 0..<triesMax {
             let before = unsafe sequence.pointee.load(ordering: .acquiring)
             snapshot = sumOfSlabs()
             atomicMemoryFence(ordering: .sequentiallyConsistent)

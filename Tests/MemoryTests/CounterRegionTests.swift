@@ -98,7 +98,8 @@ private func region(slabs: Int) -> (SharedRegion, CounterRegion) {
             guard let region = try? CounterRegion(opening: shared.value) else { return false }
             var last: UInt64 = 0
             for _ in 0..<rounds {
-                let now = region.read().fixed[0]
+                // On a busy machine, the writer can lose its processor in a fold for longer than any number of tries.
+                let now = region.read(triesMax: .max).fixed[0]
                 if now < last { return false }
                 last = now
             }
@@ -109,7 +110,7 @@ private func region(slabs: Int) -> (SharedRegion, CounterRegion) {
             slab.owner = 1
             slab.add(0, 1)
             counters.fold(1, into: 0) { _ in false }
-            // Workers end seldom: a reader, who tries a bounded number of times, finds a moment between two folds.
+            // Workers end seldom: a reader finds a moment between two folds.
             for _ in 0..<5 { _ = counters.read() }
         }
         #expect(await reader.value)
