@@ -24,7 +24,9 @@ extension GossipMachine {
         guard bytes.count <= max(1_400, configuration.packetBytesMax) else { return counters[.droppedOversized] += 1 }
         switch envelope.open(bytes, isStream: false, now: now) {
         case .dropped(let counter): counters[counter] += 1
-        case .own: joinList.noteWelcome(of: envelope.life, from: from)
+        case .own:
+            counters[.droppedReplay] += 1
+            joinList.noteWelcome(of: envelope.life, from: from)
         case .misdirected(let sender): welcome(sender, from)
         case .greeting(let sender, let body):
             guard let message = decode(bytes, body) else { return }

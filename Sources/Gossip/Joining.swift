@@ -47,7 +47,6 @@ extension GossipMachine {
     }
 
     private mutating func hello(_ address: GossipAddress) {
-        guard address != members[0].address else { return }
         var writer = beginPacket(to: 0)
         writer.write(.hello)
         writer.write(members[0].introduction)
