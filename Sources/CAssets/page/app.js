@@ -2,10 +2,10 @@
 // nodes up and draws. Each node is read on its own time (`isBusy`), so that one that hangs
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
-import { api, ask, askIfKnown, forgetKey, hosts, nodeLabel, session, takeKey } from "./client.js";
+import { api, ask, forgetKey, hosts, nodeLabel, session, takeKey } from "./client.js";
 import { drawEndpoint, endpointTables } from "./endpoints.js";
 import { eventTables } from "./events.js";
-import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize, verdictsOfOlderNode } from "./health.js";
+import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize } from "./health.js";
 import { deviceTable, portTable, routeTable } from "./lists.js";
 import { tenantTable, userTable } from "./people.js";
 import { drawStart } from "./start.js";
@@ -46,37 +46,17 @@ async function askNodes() {
 
 const perSecond = (now, before, seconds) => seconds > 0 && now >= before ? (now - before) / seconds : 0;
 
-/** Requests and errors of clients: what another node sent on is counted there. */
-const fromClients = (one) => one.requests.total - one.requests.from_nodes;
-const clientErrors = (one) => one.requests.by_status["5xx"] - (one.requests.errors_from_nodes ?? 0);
-
-/** What happened between two readings; null for what a restart has set back. */
+/** The CPU load between two readings; null for what a restart has set back. */
 function difference(now, before) {
   if (!before || now.started !== before.started) return null;
   const seconds = (Date.parse(now.now) - Date.parse(before.now)) / 1000;
   if (!(seconds > 0)) return null;
-  const per = (get) => perSecond(get(now), get(before), seconds);
   const workers = new Map(before.workers.map((worker) => [worker.pid, worker.cpu_seconds]));
   return {
-    requests: per(fromClients),
-    errors: per(clientErrors),
-    cpu: per((one) => one.cpu_seconds),
-    seconds,
-    latencies: now.requests.latency_counts.map((count, index) => Math.max(0, count - before.requests.latency_counts[index])),
+    cpu: perSecond(now.cpu_seconds, before.cpu_seconds, seconds),
     workers: new Map(now.workers.map((worker) =>
       [worker.pid, workers.has(worker.pid) ? perSecond(worker.cpu_seconds, workers.get(worker.pid), seconds) : null])),
   };
-}
-
-/** The endpoints of a node. Older nodes list agents and traffic apart, without causes. */
-async function askEndpoints(name) {
-  const entries = await askIfKnown("endpoints", name, null);
-  if (entries) return entries;
-  const traffic = new Map((await ask("upstream/traffic", name)).map((entry) => [endpointKey(entry), entry]));
-  for (const [key, agents] of Object.entries(await ask("upstream/endpoints", name))) {
-    traffic.set(key, { endpoint: key, requests: 0, errors: 0, seconds: 0, bytes_in: 0, bytes_out: 0, ...traffic.get(key), agents });
-  }
-  return [...traffic.values()];
 }
 
 const NO_TRAFFIC = { requests: 0, errors: 0, seconds: 0, bytes_in: 0, bytes_out: 0 };
@@ -106,27 +86,14 @@ function readEndpoints(node, entries) {
   node.trafficRates = new Map(entries.map((entry) => [endpointKey(entry), endpointRates(node, entry)]));
 }
 
-/** The last hour in samples. Older nodes don't report the current minute, so this page's readings stand in for it. */
+/** The last hour in samples. A node that has just started has no current minute. */
 function readHistory(node, { samples, current, has_had_agent: hasHadAgent }) {
   node.hasHadAgent ||= hasHadAgent;
-  node.history = samples;
+  node.history = current ? [...samples, current] : samples;
   node.historyTime = performance.now();
-  if (current) {
-    node.recent = [current];
-    return;
-  }
-  const from = Date.parse(samples.at(-1)?.end) || Date.parse(node.now.now) - 3_600_000;
-  node.recent = node.recent.filter((one) => Date.parse(one.end) > from);
-  if (!node.rates) return;
-  const { seconds, requests, errors, latencies } = node.rates;
-  const carried = (name) => sum([...node.trafficRates.values()], (one) => one[name]) * seconds;
-  node.recent.push({
-    end: node.now.now, seconds, requests: Math.round(requests * seconds), errors: Math.round(errors * seconds), bytes_in: carried("bytesIn"),
-    bytes_out: carried("bytesOut"), latency_counts: latencies,
-  });
 }
 
-/** Nodes without a cluster key, and older ones, can't share their reports. Each of them is asked for its own verdicts. */
+/** Nodes without a cluster key can't share their reports. Each of them is asked for its own verdicts. */
 const isJudged = (node) => health.nodes.includes(node.now.node_id);
 
 async function readHealth() {
@@ -150,13 +117,12 @@ async function read(node) {
     node.now = now;
     // A long list is read less often: every ten seconds for 10,000 endpoints.
     if (!node.readings.length || performance.now() - node.readings.at(-1).time > node.trafficRates.size) {
-      const entries = await askEndpoints(name);
-      readEndpoints(node, entries);
-      node.verdicts = isJudged(node) ? [] : await askIfKnown("health", name, null) ?? verdictsOfOlderNode(entries);
+      readEndpoints(node, await ask("endpoints", name));
+      node.verdicts = isJudged(node) ? [] : await ask("health", name);
     }
-    node.failures = (await askIfKnown("failures", name, { failures: [] })).failures;
-    node.reports = (await askIfKnown("problems", name, { problems: [] })).problems;
-    readHistory(node, await askIfKnown("history", name, { samples: [] }));
+    node.failures = (await ask("failures", name)).failures;
+    node.reports = (await ask("problems", name)).problems;
+    readHistory(node, await ask("history", name));
     node.problem = "";
   } catch (error) {
     // A refusal of this page's token shows in the next round: the list of nodes is asked for first.
@@ -168,8 +134,8 @@ async function read(node) {
 
 /** Every node knows all claims and certificates, so one answer is enough. */
 const listReaders = {
-  routes: () => askIfKnown("routes", null, []),
-  certificates: async () => (await askIfKnown("certificates", null, { certificates: [] })).certificates,
+  routes: () => ask("routes"),
+  certificates: async () => (await ask("certificates")).certificates,
   ports: async () => (await Promise.all([...nodes.values()].filter((node) => node.status !== "unreachable").map(async (node) =>
     (await ask("ports", node.isAlone ? null : node.id).catch(() => [])).map((port) => ({ ...port, node: node.id }))))).flat(),
 };
@@ -189,12 +155,12 @@ async function readAccess() {
   const { token } = session;
   const access = await api("GET", "access").catch((error) => {
     if (error.status === 401) throw error;
-    return error.status === 404 ? { may_change: false } : null;
+    return null;
   });
   if (!access || token !== session.token) return;
   knowsAccess = true;
   session.mayChange = access.may_change;
-  session.server = access.server ?? null;
+  session.server = access.server;
   document.body.classList.toggle("admin", access.may_change);
 }
 
@@ -209,7 +175,7 @@ async function round() {
     clusterProblem = members.length > NODES_MAX ? `The cluster has ${members.length} nodes; the first ${NODES_MAX} are shown.` : "";
     for (const id of nodes.keys()) if (!members.some((one) => one.id === id)) nodes.delete(id);
     for (const one of members.slice(0, NODES_MAX)) {
-      const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], verdicts: [], readings: [], trafficRates: new Map(), problem: "" };
+      const node = nodes.get(one.id) ?? { failures: [], reports: [], verdicts: [], readings: [], trafficRates: new Map(), problem: "" };
       nodes.set(one.id, Object.assign(node, one));
     }
     $("content").hidden = false;
@@ -341,7 +307,7 @@ function tile(name, value, more, kind = "") {
 function drawTotals() {
   const answering = [...nodes.values()].filter((node) => node.now && !node.problem);
   const ofNodes = answering.map((node) =>
-    [...node.history ?? [], ...node.recent].filter((one) => (Date.parse(node.now.now) - Date.parse(one.end)) / 1000 + one.seconds / 2 <= span));
+    (node.history ?? []).filter((one) => (Date.parse(node.now.now) - Date.parse(one.end)) / 1000 + one.seconds / 2 <= span));
   const seconds = Math.max(0, ...ofNodes.map((samples) => sum(samples, (one) => one.seconds)));
   const total = (get) => sum(ofNodes.flat(), get);
   const [requests, errors] = [total((one) => one.requests), total((one) => one.errors)];
@@ -463,7 +429,7 @@ let hasHistory = false;
 
 /** A node's samples in the window that ended so many seconds ago, each with the share of it that lies there. */
 function samplesAt(node, ago) {
-  const samples = [...node.history, ...node.recent].filter((one) => one.seconds > 0);
+  const samples = node.history.filter((one) => one.seconds > 0);
   const latest = Date.parse(samples.at(-1)?.end);
   return samples.map((one) => {
     const end = (latest - Date.parse(one.end)) / 1000;

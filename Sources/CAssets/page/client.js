@@ -15,7 +15,7 @@ function withStorage(use) {
   }
 }
 
-/** `server`: how the node is set up. Null if it is too old to say. */
+/** `server`: how the node is set up. Null until it has answered. */
 export const session = { token: withStorage((storage) => storage.getItem(STORED_KEY)), mayChange: false, server: null };
 
 export function forgetKey() {
@@ -93,16 +93,6 @@ async function send(target, patience, options) {
 
 /** A status document of the named node, or of any. */
 export const ask = (path, node) => send(`../status/${path}${node ? `?forward=${encodeURIComponent(node)}` : ""}`, PATIENCE);
-
-/** Answers `missing` if the node is too old to have the document. */
-export async function askIfKnown(path, node, missing) {
-  try {
-    return await ask(path, node);
-  } catch (error) {
-    if (error.status === 404) return missing;
-    throw error;
-  }
-}
 
 export function api(method, path, body, headers = {}) {
   if (body) headers = { ...headers, "Content-Type": "application/json" };

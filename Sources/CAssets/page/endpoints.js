@@ -1,15 +1,14 @@
 // The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, or without an agent from the server's
 // explanation. They are read only for the endpoints in sight.
 
-import { api, ask, askIfKnown, nodeLabel, session } from "./client.js";
+import { api, ask, nodeLabel, session } from "./client.js";
 import { confirmChange, words } from "./dialog.js";
 import { drawHistory } from "./events.js";
-import { WEIGHTS, endpointKey } from "./health.js";
+import { WEIGHTS } from "./health.js";
 import { Table, age, bytes, latency, listed, moment, number, percent, plural, rate, setFacts, setLink, setText, withMoments } from "./tables.js";
 import { currentView, linkTo } from "./views.js";
 
 const KEPT = 10_000;             // how long an endpoint's tunnels are shown before they are read again
-const TUNNELS_MAX = 5000;        // an older node only lists all its tunnels
 const $ = (id) => document.getElementById(id);
 const muted = (condition) => condition ? "muted" : "";
 const unique = (list) => [...new Set(list)];
@@ -20,13 +19,11 @@ const profile = (row) => profiles.get(row.key) ?? { tunnels: [], addresses: [] }
 
 async function askTunnels(key, node) {
   const name = node.isAlone ? null : node.id;
-  const { tunnels } = await askIfKnown(`upstream/tunnels/${encodeURIComponent(key)}`, name, null)
-    ?? (node.now.upstreams <= TUNNELS_MAX ? await ask("upstream/tunnels", name) : { tunnels: [] });
-  return tunnels.filter((one) => endpointKey(one) === key)
-    .map((one) => ({ ...one, node: nodeLabel(node.id), age: (Date.parse(node.now.now) - Date.parse(one.since)) / 1000 }));
+  const { tunnels } = await ask(`upstream/tunnels/${encodeURIComponent(key)}`, name);
+  return tunnels.map((one) => ({ ...one, node: nodeLabel(node.id), age: (Date.parse(node.now.now) - Date.parse(one.since)) / 1000 }));
 }
 
-/** A request may go to any agent, so one tunnel without guards makes the endpoint public. Older nodes report no guards. */
+/** A request may go to any agent, so one tunnel without guards makes the endpoint public. A tunnel's guards may be unknown. */
 function accessOf(tunnels, isComplete) {
   if (tunnels.some((one) => one.guards?.length === 0)) return "public";
   if (!isComplete || !tunnels.length || tunnels.some((one) => !one.guards)) return "";
@@ -158,7 +155,6 @@ function wayRows(explained, addresses) {
   return [...rows.values()].map((row, place) => ({ ...row, place }));
 }
 
-/** Older nodes don't report the service's state. */
 const tunnelState = (row) => row.going_away ? "closing" : (row.service ?? "ok") === "ok" ? "open" : `service ${row.service}`;
 const tunnels = new Table($("tunnels"), "Tunnels: the agents' connections", [
   { name: "Node", value: (row) => row.node, kind: () => "name" },
@@ -178,17 +174,16 @@ export const endpointTables = { endpoints: list, traffic, ways, tunnels };
 /** The endpoints that need attention, the worst first. */
 export const troubledEndpoints = () => list.rows.filter((row) => WEIGHTS[row.mark]).sort((left, right) => WEIGHTS[right.mark] - WEIGHTS[left.mark]);
 
-/** What the API says about the endpoint in view: { key, url, due, explanation, rule }. */
+/** What the API says about the endpoint in view: { key, due, explanation, rule }. */
 let guarded = {};
 
-async function readGuards(key, url) {
-  if (guarded.key === key && guarded.url === url && performance.now() < guarded.due) return;
-  const reading = { ...(guarded.key === key && guarded), key, url, due: performance.now() + KEPT };
+async function readGuards(key) {
+  if (guarded.key === key && performance.now() < guarded.due) return;
+  const reading = { ...(guarded.key === key && guarded), key, due: performance.now() + KEPT };
   guarded = reading;
-  // An older node lacks these routes, and a visitor may not read them.
+  // A visitor may not read these routes.
   const read = (path, query) => api("GET", `${path}?${new URLSearchParams(query)}`).catch(() => null);
-  // Version 0.5.0 explains only the URL.
-  const [explanation, rules] = await Promise.all([read("explain", { endpoint: key, url: url ?? key }), read("rules", { search: key, limit: 1000 })]);
+  const [explanation, rules] = await Promise.all([read("explain", { endpoint: key }), read("rules", { search: key, limit: 1000 })]);
   reading.explanation = explanation;
   reading.rule = rules?.items.find((one) => one.source === "rule" && one.match.toLowerCase() === key.toLowerCase());
   drawEndpoint();
@@ -206,17 +201,15 @@ function ruleFields(shown, tokenChoices) {
   const listField = (name, label, hint) => ({ name, label, hint, value: shown?.[name].join(", ") ?? "" });
   const scopes = [["yes", "leave them out"], ["", "protect them too"]];
   if (rule && !rule.without_tenant) scopes.reverse();
-  // An older node does not say what it has.
-  const has = (name) => session.server?.[name] ?? true;
   const kind = profile({ key }).kind || "http";
-  const offersLogin = has("has_login") && kind.includes("http") || rule?.allow_email.length || rule?.allow_domain.length;
-  const offersToken = has("has_client_keys") || rule?.require_token;
+  const offersLogin = session.server.has_login && kind.includes("http") || rule?.allow_email.length || rule?.allow_domain.length;
+  const offersToken = session.server.has_client_keys || rule?.require_token;
   return [
     listField("allow_ip", "Addresses", "Addresses or networks, such as 203.0.113.0/24."),
     offersLogin && listField("allow_email", "People", "Email addresses. Visitors must log in."),
     offersLogin && listField("allow_domain", "Email domains", "Anyone who logs in with an address there."),
     offersToken && { name: "require_token", label: "Token", choices: tokenChoices },
-    has("has_tenants") && !key.includes("/") && { name: "without_tenant", label: "Tenants' endpoints of this name", choices: scopes },
+    session.server.has_tenants && !key.includes("/") && { name: "without_tenant", label: "Tenants' endpoints of this name", choices: scopes },
   ].filter(Boolean);
 }
 
@@ -293,7 +286,7 @@ export function drawEndpoint() {
   const row = list.rows.find((one) => one.key === key);
   if (row) readProfiles([row], drawEndpoint);
   const known = profile({ key });
-  readGuards(key, known.addresses.find(({ url }) => /:\/\/[^:*]/.test(url))?.url);
+  readGuards(key);
   const { explanation, rule } = guarded;
   drawHeading(key, row);
   const link = firstLink({ key });

@@ -165,7 +165,6 @@ export async function drawHistory(key) {
   if (page.error) return clear(`Can't read the events: ${page.error.reason}.`);
   // The name may also be an owner's.
   const events = page.items.filter((one) => one.subject === key);
-  page.unwatched ??= [];
   const { from } = extent(events, page);
   const gaps = page.unwatched.filter((one) => Date.parse(one.end) > from);
   eventTables.history.set([...events, ...gaps.map(unwatchedRow)]);

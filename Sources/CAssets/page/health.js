@@ -64,12 +64,6 @@ export function mergeVerdicts(lists) {
   return worst;
 }
 
-/** A node before version 0.5.0 has no verdicts, only the states in its list of endpoints. */
-export const verdictsOfOlderNode = (entries) => entries.filter(({ state }) => state === "failing" || state === "offline").map((entry) => ({
-  endpoint: endpointKey(entry), state: entry.state, severity: entry.state === "failing" ? "warning" : null, rank: Infinity,
-  text: entry.last_failure?.text ?? "", since: entry.offline_since,
-}));
-
 /** Everything that needs attention, the worst first: { mark, subject, text, since }. `nodes`: with `shown`, `mark` and `problem`. */
 export function findProblems(rows, verdicts, nodes, reports) {
   const found = [];

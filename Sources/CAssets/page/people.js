@@ -58,9 +58,8 @@ const removed = (row, values, name) => row[name].filter((one) => !words(values[n
 const VISITOR_LIMITS = [["max_streams", "Connections at once"], ["max_request_rate", "Requests a second"], ["max_byte_rate", "Bytes a second"]];
 const limitFields = (user) => VISITOR_LIMITS.map(([name, label]) =>
   ({ name, label, type: "number", min: 1, value: user[name] ?? "", hint: "Of all visitors, on each node. Empty means no limit." }));
-/** An older node knows no limits, so only those that the user has or gets are sent. */
-const limitSettings = (user, values) =>
-  Object.fromEntries(VISITOR_LIMITS.filter(([name]) => user[name] || values[name]).map(([name]) => [name, Number(values[name])]));
+/** An empty field sends 0, which removes the limit. */
+const limitSettings = (values) => Object.fromEntries(VISITOR_LIMITS.map(([name]) => [name, Number(values[name])]));
 
 const userFields = (user) => [
   noteField(user),
@@ -80,7 +79,7 @@ const inviteOf = (name, invite) => ({
       hint: "On macOS and Windows, use the Python client piko.pyz in place of piko. It is in the release folder, and in the server package's /usr/share/piko.",
     },
     { name: "PIKO_LOGIN", value: invite.env, hint: "For a container or a CI job: put this line into its environment, in place of piko login." },
-  ].filter((form) => form.value),
+  ],
 });
 
 export function inviteUser() {
@@ -101,7 +100,7 @@ function changeUser(user) {
         .flatMap(([name, what]) => removed(user, values, name).map((one) => `${what} ${one}`));
       return `${losses.length ? `This closes the user's ${listed(losses, 8)}. ` : ""}The user needs no new invite.`;
     },
-    send: (values) => update("PATCH", "users", user, { ...userSettings(values), ...limitSettings(user, values) }),
+    send: (values) => update("PATCH", "users", user, { ...userSettings(values), ...limitSettings(values) }),
   });
 }
 
@@ -209,7 +208,7 @@ async function tokenList(tenant) {
     const table = element("table", {}, element("thead", {}, head), element("tbody", {}, ...items.map(tokenRow)));
     list.append(
       items.length ? element("div", { className: "scroll", tabIndex: 0, role: "region", "aria-label": "Tokens" }, table) : element("p", {}, "No tokens are listed."),
-      element("small", {}, "The list omits self-signed tokens, tokens from before version 0.7.0, and tokens made while it was full."));
+      element("small", {}, "The list omits self-signed tokens, and tokens made while it was full."));
   }, (error) => list.append(`Can't read the tokens: ${error.reason}.`));
   return list;
 }

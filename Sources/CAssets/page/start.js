@@ -75,7 +75,7 @@ function visitStep({ key, tenant }, address) {
 /** `endpoints`: the rows of the list. A tab that has shown the steps goes on until the first request. */
 export function drawStart(nodes, endpoints) {
   const first = endpoints.find((row) => row.agents);
-  // A node that is too old to say, or has never answered, may have had one.
+  // A node that has never answered may have had one.
   const isEmpty = !first && Boolean(session.server) && nodes.every((node) => node.hasHadAgent === false);
   const awaitsVisit = Boolean(shownFor && first && session.server) && !endpoints.some((row) => row.agents && row.total);
   // A node without a state folder forgets its agents at a restart, so errors may mean an outage.
