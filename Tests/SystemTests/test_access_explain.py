@@ -20,7 +20,6 @@ from programs import SLOW
 from support.api import Api, new_key
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import VERSION_0_5_0, built
 
 pytestmark = pytest.mark.timeout(600 * SLOW)
 
@@ -233,35 +232,6 @@ def test_narrowing_a_rule_lets_no_stranger_in_and_fails_no_permitted_request():
         nodes[2].server.kill()
         world.site.cluster.settle()
         assert f"Node {nodes[2].id} does not answer" in told(world, "rules", "remove", "ada-web")
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_800 * SLOW)
-def test_version_0_5_0_gets_nothing_that_it_cannot_enforce(world, monkeypatch):
-    site, node = world.site, world.node
-    connect(world, (Kind.USER, "ada"), (Kind.FILE_TENANT, "acme", True))
-    told(world, "rules", "add", "ada-web", "--require-token", "--without-tenant")
-    told(world, "users", "change", "ada", "--max-streams", 100)
-    assert site.apply(node, {"proxy": {"ports": []}})  # Two nodes of one machine cannot share them.
-    site.cluster.config.write_text("{}")
-    monkeypatch.setattr("support.joined.BIN", built(VERSION_0_5_0))
-    old = site.cluster.join()
-    assert old.get("ada-web").status == 403
-    wait_until(lambda: all(text in str(node.status("problems")) for text in ("closes all endpoints", "visitors of user ada")), PATIENCE)
-
-    refused = [
-        site.command(node, "rules", "add", "ada-db", "--require-token", "--without-tenant"),
-        site.command(node, "rules", "add", "ada-login", "--allow-domain", "example.com", "--provider", "work"),
-        site.command(node, "users", "change", "ada", "--max-byte-rate", 1_000),
-        site.command(node, "tenants", "put", "acme", site.tenants / "acme.yaml"),
-        site.apply(node, {"proxy": {"ports": [world.sni_entry | {"tenants": "public"}]}}),
-    ]
-    assert all(not outcome and old.id in outcome.text for outcome in refused), refused
-    for words in "rules add ada --require-token --dry-run", "rules set ada --require-token", "tenants put new --dry-run":
-        assert "too old" in site.command(old, *words.split()).text
-    told(world, "rules", "set", "ada-web", "--allow-ip", "127.0.0.0/8", "--without-tenant=false")
-    for name in "ada", "ada-web":
-        old.wait_status(name)
 
 
 def test_the_operators_domain_as_a_public_url_is_no_way_to_the_tenant():

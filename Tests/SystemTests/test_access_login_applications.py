@@ -18,7 +18,7 @@ from peer.http1 import request, wait_until
 from programs import SLOW
 from support.login_site import APP, DENIED, FAILED, HOST, REQUIRED, logged_in, provider, site  # noqa: F401
 from support.logins import ADA, CLUSTER_KEY, KEY, OK, PAGE, STAFF, Browser, entry, settings, verdict
-from support.releases import VERSION_0_3_0, built
+from support.releases import PREVIOUS, built
 from support.reload import changed, configure
 from support.tenants import KEYS, agent  # noqa: F401
 
@@ -98,7 +98,7 @@ def test_a_released_session_opens_both_routes_until_it_is_revoked(site, tunnel, 
 def test_each_step_may_run_at_a_released_node(clusters, tunnel, provider, monkeypatch):
     options = {"workers": 1, "arguments": CLUSTER_KEY, "config": settings(provider, {"match": "app", "login": STAFF})}
     with monkeypatch.context() as patch:
-        patch.setattr(programs, "BIN", built(VERSION_0_3_0))
+        patch.setattr(programs, "BIN", built(PREVIOUS))
         old = clusters.node(**options)
     nodes = [old, clusters.node(join=[old], **options)]
     wait_all_active(nodes)

@@ -5,8 +5,7 @@ import subprocess
 
 import pytest
 
-import programs
-from clusters import endpoints, wait_all_active
+from clusters import endpoints
 from peer import agent as agents
 from peer import http1, http2
 from peer.hello import client_hello
@@ -16,8 +15,7 @@ from support.claims import KEY as AGENT_KEY, setup  # noqa: F401
 from support.login_site import provider  # noqa: F401
 from support.logins import CLUSTER_KEY, OK, PAGE, STAFF, WEBSOCKET, settings, verdict
 from support.ports import free_port
-from support.releases import EARLIER, built
-from support.reload import changed, command, configure
+from support.reload import changed, configure
 from support.rules import NEAR, RAW, ask, rules
 from support.tcp_ports import answer_to, entry, is_served
 from support.tenants import agent, folder  # noqa: F401
@@ -207,51 +205,3 @@ def test_check_prints_rules_that_it_can_read_again(provider, tmp_path, transport
     assert not any(secret in check(settings(provider, {"match": "a", "login": STAFF})) for secret in ("the secret", "key of logins"))
     printed = check(rules({"match": "a*", "access": NEAR, "max_body_bytes": 5, "timeout": "1s", "request_headers": {"remove": ["X-A"]}}))
     assert "X-A" in printed and check(printed) == printed
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-def test_a_released_node_leads_around_no_rule(clusters, tunnel, real_agent, service, provider, monkeypatch):  # noqa: F811
-    def released(**options):
-        with monkeypatch.context() as patch:
-            patch.setattr(programs, "BIN", built(EARLIER[-1]))
-            return clusters.node(arguments=CLUSTER_KEY, **options)
-    entries = [{"match": "login", "login": STAFF}, {"match": "address", "access": NEAR}, {"match": "body", "max_body_bytes": 1},
-               {"match": "auth", "forward_auth": {"endpoint_id": "open", "path": "/"}}, {"match": "rate", "max_request_rate": 1}]
-    new = clusters.node(workers=2, arguments=CLUSTER_KEY, config=settings(provider, *entries, login={"host": "sso.piko.test"}))
-    old = released(join=[new], config="{}")
-    new.expected_errors += ["too old", '"request"', "not reloaded"]
-    old.expected_errors.append('"request"|"connection"')
-    wait_all_active([new, old])
-    new.wait_log("a node is too old for this cluster's rules")
-    recorder = agents.Recorder()
-    for rule in entries:
-        tunnel(new, recorder, name=rule["match"])
-    real_agent(new.upstream, "http", "own", service(recorder).port, "--allow-domain", "example.com")
-    open_recorder = tunnel(new, name="open").handler
-    wait_until(lambda: len(endpoints(old, new.id) or ()) == len(entries) + 2, 10 * SLOW)
-    forged = [("X-Piko-Email", "ada@example.com"), ("x-piko-credential", "visit 0 127.0.0.1 a ada@example.com example.com -")]
-    for name in (rule["match"] for rule in entries):
-        assert ask(old, name, headers=forged).status == 503
-        assert ask(old, name, "GET", f"/_piko/v1/tcp/{name}", RAW).status in (403, 503)
-    assert ask(old, "own", headers=forged).status == 401
-    assert ask(old, "open", headers=forged).status == 200 and not open_recorder.requests[0].has("x-piko-email")
-    assert recorder.requests == []
-    configure(new, settings(provider, *entries, {"match": "more", "access": NEAR}))
-    status, said = command(new, "reload")
-    assert status == 1 and f"upgrade {old.id}" in said
-
-    # The released worker keeps a stream, and so it stays after the upgrade.
-    tunnel(old, agents.echo, name="db")
-    with Connection(old.proxy) as stream:
-        assert stream.request("GET", "/_piko/v1/tcp/db", RAW).status == 101
-        old.expected_errors += ["not reloaded", "upgrade"]
-        configure(old, rules({"match": "more", "access": NEAR}))
-        status, said = command(old, "upgrade", "--binary", BIN / "piko")
-        assert status == 1 and "upgrade without the rules" in said
-        configure(old, "{}")
-        assert command(old, "upgrade", "--binary", BIN / "piko")[0] == 0
-        configure(old, rules({"match": "more", "access": NEAR}))
-        status, said = command(old, "reload")
-        assert status == 1 and "runs a version without them" in said
-    wait_until(lambda: command(old, "reload")[0] == 0, 30 * SLOW, every=0.2)

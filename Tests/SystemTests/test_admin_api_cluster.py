@@ -15,11 +15,10 @@ import pytest
 
 from peer import agent as agents
 from peer.http1 import Connection, wait_until
-from programs import BIN, SLOW, SOAK
+from programs import SLOW, SOAK
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
 from support.fleets import fleet, web  # noqa: F401
-from support.releases import VERSION_0_3_0, built
 from support.tokens import SECRET, bearer, token
 from support.users import team  # noqa: F401
 
@@ -126,16 +125,6 @@ def test_tenants_and_changes_survive_reloads_upgrades_and_restarts(team, program
     node.start()
     assert node.get("web", headers=[("x-piko-tenant-id", "t0")]).status == 403
     wait_until(lambda: node.get("web.acme").status == 200, DEADLINE)
-
-
-@pytest.mark.soak
-def test_a_server_of_0_3_0_has_the_api_after_its_upgrade(team, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr("support.domain.BIN", built(VERSION_0_3_0))
-        node = team.add()
-    assert "too old" in piko("tenants", "list", *node.control).stderr
-    succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
-    succeeds("tenants", "list", *node.control)
 
 
 @pytest.mark.parametrize("delay", ["0s", pytest.param("10m", marks=pytest.mark.soak)])

@@ -5,13 +5,9 @@ import contextlib
 import os
 import signal
 
-import pytest
 import yaml
 
-from peer.http1 import wait_until
-from programs import BIN
-from support.domain import DEADLINE, piko, succeeds
-from support.releases import VERSION_0_6_0, built
+from support.domain import piko, succeeds
 from support.users import Member, team  # noqa: F401
 
 
@@ -57,30 +53,3 @@ def test_new_keys_say_what_to_do_with_the_backups(team, tmp_path):
     file.rename(tmp_path / "stolen.backup")
     succeeds(*backup)
     succeeds(*backup)
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("has_peer", [False, True])
-def test_a_worker_of_0_6_0_fails_the_commands_until_a_restart(team, program, service, monkeypatch, tmp_path, has_peer):
-    with monkeypatch.context() as patch:
-        patch.setattr("support.domain.BIN", built(VERSION_0_6_0))
-        if has_peer:
-            team.add()
-        else:
-            team.nodes.append(Member(tmp_path))
-    node = team.nodes[0]
-    invite = node.invite("ada")
-    node.agent(program, invite, "tcp", "ada-db", service().port).expected_errors.append("")
-    with wait_until(lambda: node.stream(invite, "ada-db"), DEADLINE) as stream:
-        succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
-        assert_incomplete(disconnect(node), "still open; restart this node")
-        assert stream.request(host="db").status == 200
-        if has_peer:
-            assert_incomplete(disconnect(team.add()), "still open; restart node node0")
-        else:
-            done = piko("server", "new-keys", "--yes", *node.control)
-            assert done.returncode == 1 and "restart this node" in done.stderr and "new invite" in done.stdout, done
-        node.stop()
-        assert stream.ends(within=DEADLINE)
-    node.start()
-    assert disconnect(node).returncode == 0

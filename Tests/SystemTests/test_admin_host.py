@@ -10,11 +10,9 @@ import pytest
 
 from peer.http1 import Connection, wait_until
 from programs import BIN, ROOT, Program
-from support import joined as joining
 from support.api import Api, new_key
 from support.domain import certificate, own_certificate, piko, succeeds
 from support.joined import DEADLINE, DOMAIN, JoinedCluster, joined  # noqa: F401
-from support.releases import PREVIOUS, VERSION_0_6_0, built
 from support.tokens import bearer
 
 HOST = f"admin.{DOMAIN}"
@@ -306,24 +304,3 @@ def test_a_server_without_a_domain(new_node, tmp_path):
         with Connection(tuple(node.proxy), DEADLINE) as client:
             client.socket = context.wrap_socket(client.socket, server_hostname=name)
             assert client.request("GET", "/api/v1/access", fields, host=HOST).status == status
-
-
-@pytest.mark.soak
-def test_a_mixed_cluster_and_the_way_back(joined, monkeypatch):  # noqa: F811
-    with monkeypatch.context() as patch:
-        patch.setattr(joining, "BIN", built(VERSION_0_6_0))
-        first, second = joined(2).nodes
-
-    def change(node, programs):
-        return node.run("upgrade", "--binary", programs / "piko")
-
-    assert change(first, BIN).returncode == 0
-    wait_until(lambda: "upgrade it first" in first.apply({"admin": {"host": HOST}}).stderr, DEADLINE)
-    first.server.expected_errors.append("not upgraded")
-    assert "can go back only to 0.7.0" in change(first, built(VERSION_0_6_0)).stderr
-    assert change(second, BIN).returncode == 0
-    wait_until(lambda: "+hosting" in str(first.status(f"gossip/nodes/{second.id}")), DEADLINE)
-    fields = bearer(new_key(first.control[1]))
-    set_host(first)
-    assert change(second, built(PREVIOUS)).returncode == 0
-    wait_until(lambda: second.get(HOST, "/api/v1/users", headers=fields).status == 200, DEADLINE)

@@ -1,4 +1,4 @@
-"""Listings fit a terminal, and scripts get what they got from 0.8.0."""
+"""Listings fit a terminal, and scripts get what they got from the previous release."""
 # ruff: noqa: F811
 
 import contextlib
@@ -17,7 +17,7 @@ from support.domain import new_site, piko, succeeds  # noqa: F401
 from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
 from support.listings import LISTINGS, WIDE_NOTE, Showcase
 from support.ports import free_port
-from support.releases import VERSION_0_8_0, built
+from support.releases import PREVIOUS, built
 from support.terminal import Terminal
 
 HIDDEN = "Add -o table"
@@ -124,7 +124,7 @@ RESTLESS = ("server info", "server workers", "server status node", "server statu
 
 
 def formats(line):
-    """What 0.8.0 accepts."""
+    """The formats that scripts read."""
     if line in ("server info", "server workers"):
         return []
     if line in ("server certificates", "server diagnose", "agent diagnose", "status"):
@@ -141,8 +141,8 @@ def comparable(line, text):
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-def test_scripts_get_the_same_output_as_from_0_8_0(showcase):
-    programs = [built(VERSION_0_8_0) / "piko", BIN / "piko"]
+def test_scripts_get_the_same_output_as_from_the_previous_release(showcase):
+    programs = [built(PREVIOUS) / "piko", BIN / "piko"]
 
     def compare(line, flags):
         seen = []

@@ -1,4 +1,4 @@
-"""The answers and rights of version 0.4.0 still hold, on every route and command. A later version may add fields.
+"""The answers and rights of the previous release still hold, on every route and command. A later version may add fields.
 
 To record a release, run this file with its programs in PIKO_BIN and with PIKO_RECORD=1.
 """
@@ -18,7 +18,7 @@ from support.domain import DEADLINE
 from support.tokens import SECRET, token
 from support.users import Member
 
-RECORDED = ROOT / "Tests/Golden/operations-0.4.0.jsonl"
+RECORDED = ROOT / "Tests/Golden/operations.jsonl"
 # These values are the same in every run. Of the others, only the type is recorded.
 STABLE = {"name", "type", "field", "role", "tenant", "endpoint", "hosts", "reach", "note", "suspended", "max_endpoints", "domains", "sub"}
 STATUS = """node workers ports routes endpoints failures problems history usage certificates records devices devices/0 devices/none
@@ -130,7 +130,7 @@ REMOTE = "server status; server status endpoints; server status problems; server
 @pytest.mark.soak
 @pytest.mark.parametrize("older", ["commands", "server"])
 def test_commands_and_servers_of_both_versions_work_together(tmp_path, program, service, monkeypatch, older):
-    released = releases.built(releases.VERSION_0_4_0)
+    released = releases.built(releases.PREVIOUS)
     commands, server = (released, BIN) if older == "commands" else (BIN, released)
     monkeypatch.setattr("support.domain.BIN", server)
     node = Member(tmp_path)

@@ -15,7 +15,6 @@ from peer.http1 import Connection, request, wait_until
 from programs import BIN, ENVIRONMENT, address_of, secure
 from support.domain import DEADLINE, Laptop, certificate, new_site, succeeds  # noqa: F401
 from support.ports import free_port
-from support.releases import VERSION_0_3_0, built
 from support.tenants import CLIENT_KEY, KEYS, TENANTS, credentials
 from support.terminal import Terminal
 from support.tokens import SECRET, bearer, token
@@ -119,18 +118,6 @@ def test_all_subjects_of_a_tenant_share_one_rate(new_node):
 
 def test_a_port_without_tokens_lists_nothing(node):
     assert online(node.proxy, []) == online(node.upstream, []) == 404
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(900)
-def test_status_reads_the_token_if_the_server_is_older(new_node, tmp_path, program):
-    node = new_node(
-        arguments=["--upstream.auth.hmac-secret-key", SECRET], command=lambda _, *words: [built(VERSION_0_3_0) / "piko", *words]
-    )
-    laptop = Laptop(tmp_path / "home", program)
-    assert laptop.run("login", node.upstream_url, stdin=token(endpoints=["ada-*"], sub="ada\x1b[2J") + "\n").returncode == 0
-    text = succeeds("status", environment=laptop.environment)
-    assert "May share  ada-*" in text and "what your token says" in text and "\x1b" not in text
 
 
 def test_a_terminal_gets_tables_and_a_pipe_gets_yaml(node):

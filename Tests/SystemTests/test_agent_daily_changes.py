@@ -156,10 +156,10 @@ def test_only_default_replicas_get_extra_pings(new_node, real_agent, real_forwar
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("server", ["current", "0.6.0"])
+@pytest.mark.parametrize("server", ["current", "previous"])
 @in_session
-def test_upgrades_from_and_back_to_0_6_0(new_node, real_forward, service, tmp_path, server):
-    old, link = releases.built(releases.VERSION_0_6_0), tmp_path / "piko-agent"
+def test_upgrades_from_and_back_to_the_previous_release(new_node, real_forward, service, tmp_path, server):
+    old, link = releases.built(releases.PREVIOUS), tmp_path / "piko-agent"
     node = new_node(command=lambda _, *words: [(BIN if server == "current" else old) / "piko", *words])
     forward = real_forward(node.proxy, "ssh")
     link.symlink_to(old / "piko-agent")

@@ -11,8 +11,7 @@ import pytest
 import abilities
 from agent_life import Notifications, agent_file, listeners  # noqa: F401
 from peer.http1 import request, wait_until
-from programs import BIN, SLOW, Program, become, kill
-from support import releases
+from programs import BIN, SLOW, become, kill
 from support.domain import piko
 
 NOWHERE = ("127.0.0.1", 1)
@@ -137,16 +136,3 @@ def test_only_root_may_ask_the_agent_of_another_user(program):
     assert (stranger.returncode, "belongs to another user" in stranger.stderr) == (1, True)
     assert not agent.logged("received signal")
     assert "has reloaded" in reload(agent.pid).stdout
-
-
-@pytest.mark.soak
-def test_an_agent_of_0_10_0_reloads_without_an_answer():
-    old = releases.built(releases.VERSION_0_10_0)
-    agent = Program([old / "piko-agent", "agent", "http", "web", "1", "--connect.url", "http://127.0.0.1:1"])
-    try:
-        agent.wait_log("^started$")
-        done = reload(agent.pid)
-        assert (done.returncode, "has not answered" in done.stdout) == (0, True)
-        agent.wait_log("^reloaded$")
-    finally:
-        assert agent.stop() == 0

@@ -14,17 +14,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-import programs
-from clusters import wait_all_active
 from peer.http1 import Connection, request, wait_until
 from peer.secure import SecureAddress
-from programs import BIN, SLOW, certificate_folder, metric, resident_bytes, secure
+from programs import SLOW, certificate_folder, metric, resident_bytes, secure
 from support.event_streams import NODE_FLAGS, stream_service, subscribed  # noqa: F401
 from support.joined import DOMAIN, joined  # noqa: F401
 from support.load import Load
 from support.middlebox import Middlebox
-from support.releases import VERSION_0_4_0, built
-from support.reload import changed, command, configure, wait_for_generations
+from support.reload import changed, configure, wait_for_generations
 from support.rules import RAW
 
 OLD, NEW = "the old key of the cluster", "the new key of the cluster"
@@ -294,29 +291,3 @@ def test_joined_nodes_need_not_trust_their_ca_and_new_keys_cuts_their_links(join
         assert metric(entry, LINKS) == 1
         assert entry.run("new-keys", "--yes").returncode == 0
         assert client.outcome(1).reset is not None
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-def test_a_node_of_0_4_0_gets_plain_requests_until_it_upgrades(start, share, monkeypatch):
-    earlier = built(VERSION_0_4_0)
-    with monkeypatch.context() as patch:
-        patch.setattr(programs, "BIN", earlier)
-        old = start(ANY_CERTIFICATE)
-    new = start(ANY_CERTIFICATE, join=[old])
-    wait_all_active([old, new])
-    share(old, new, "ada")
-    share(new, old, "bob")
-    with Load(new.proxy, ADA, "POST", b"x") as forth, Load(old.proxy, BOB, "POST", b"x") as back:
-
-        def has_links():
-            forth.more(100)
-            back.more(100)
-            with subscribed(new.proxy, ADA, 200):
-                return metric(new, LINKS) < 100
-
-        assert not has_links()
-        status, said = command(old, "upgrade", "--binary", BIN / "piko")
-        assert status == 0, said
-        # The old workers' idle connections count until they close.
-        wait_until(has_links, 60 * SLOW, "links to the upgraded node")

@@ -12,7 +12,7 @@ from programs import BIN, Program
 from support.joined import DEADLINE, DOMAIN
 from support.machines import network  # noqa: F401
 from support.own_faults import frozen
-from support.releases import PREVIOUS, VERSION_0_8_0, built
+from support.releases import PREVIOUS, built
 
 # A silent link is cut after 30 s.
 LINK_END = 25
@@ -137,21 +137,6 @@ def test_the_packet_size_follows_a_rollback_and_an_upgrade(network, share):
         assert "restart" not in far.ask("server", "reload")
         near.sees(near.address, far.address)
     assert_gossip_fits_a_vpn(network, share, near, far)
-
-
-@pytest.mark.soak
-def test_join_tests_the_tcp_ports_of_an_older_node(network, monkeypatch):
-    first, old = grow(network, 2)
-    assert old.server.stop() == 0
-    with monkeypatch.context() as patch:
-        patch.setattr("support.machines.BIN", built(VERSION_0_8_0))
-        old.start()
-    first.sees(first.address, old.address)
-    new = network.machine("10.3.0")
-    network.firewall(f"-A FORWARD -s {new.address} -d {old.address} -p tcp --dport 443 -j DROP")
-    new.start(*first.invite())
-    assert f"{old.address}:443 by TCP" in new.server.output and new.server.output.count("cannot reach") == 1
-    network.machine("10.4.0").start(*old.invite())
 
 
 @pytest.mark.soak

@@ -14,14 +14,14 @@ from contextlib import ExitStack, closing, suppress
 import pytest
 from cryptography.exceptions import InvalidTag
 
-from clusters import counter, get, status, wait_all_active
+from clusters import counter, get, status
 from peer import records
 from peer.http1 import wait_until
 from peer.records import STORED, call_secret, file_of, push, record
 from programs import BIN, SLOW
 from support.domain import succeeds
 from support.ports import free_port
-from support.releases import PREVIOUS, VERSION_0_3_0, built
+from support.releases import PREVIOUS, built
 from support.reload import changed, command
 
 GOSSIP_KEY = "the key that workers hold too"
@@ -283,22 +283,6 @@ def test_records_survive_upgrades_and_a_rollback(start):
     assert command(b, "upgrade", "--binary", built(PREVIOUS) / "piko")[0] == 0
     assert push(a, SECRET, record("ada", is_ended=True)) == STORED
     agree([a, b], 2)
-    assert command(b, "upgrade", "--binary", BIN / "piko")[0] == 0
-    agree([a, b], 2)
-    wait_one_digest(b, "b")
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(900)
-def test_a_node_of_0_3_0_gets_the_records_when_it_upgrades(start):
-    a = start("a", stored=[record("ada"), record("bob"), record("eve")])
-    b = start("b", a, command=lambda _, *words: [built(VERSION_0_3_0) / "piko", *words])
-    wait_until(lambda: ready(a)["older_nodes"] == ["b"], 10 * SLOW, a.tail)
-    code, text = command(a, "records-key")
-    assert code == 1 and "too old" in text and not (a.state / "records.key").exists(), text
-    assert push(a, SECRET, record("ada", is_ended=True)) == STORED
-    wait_all_active([a, b])
-    assert "old_node" not in problems(b) and not any(row["upstreams"] for row in status(b, "cluster/nodes"))
     assert command(b, "upgrade", "--binary", BIN / "piko")[0] == 0
     agree([a, b], 2)
     wait_one_digest(b, "b")

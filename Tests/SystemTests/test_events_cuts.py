@@ -15,7 +15,6 @@ from support.admin import usage
 from support.cuts import TENANT, Site, leave
 from support.joined import DEADLINE
 from support.ports import releasing_ports
-from support.releases import VERSION_0_10_0, built
 
 LEFT = ("client", "client_left")
 SERVICE = ("service", "service_disconnected")
@@ -91,11 +90,11 @@ def assert_logged(site, program, way, verdicts):
     assert site.wait_ending(program, way) in {as_logged(way, verdict) for verdict in verdicts}, (program.name, way.endpoint)
 
 
-def assert_logs(site, row, way, also_at_nodes=()):
+def assert_logs(site, row, way):
     if row.entry and way.entrance is site.entry:
-        assert_logged(site, site.entry.server, way, {row.entry, *also_at_nodes})
+        assert_logged(site, site.entry.server, way, {row.entry})
     if row.holder:
-        assert_logged(site, site.holder.server, way, {row.holder, *also_at_nodes})
+        assert_logged(site, site.holder.server, way, {row.holder})
     if row.agent:
         # A data connection is reset in the same way, whether its visitor has left or its worker has died.
         is_ambiguous = way.transport == "direct" and LOST in row.agent
@@ -195,24 +194,3 @@ def test_a_rolling_restart_blames_no_service_but_a_crash_does(start):
     assert status_command(site.entry, "problems")[0] == []
     site.service.crash()
     assert [one["problem"] for one in wait_until(critical, DEADLINE, "a critical problem", 0.3)] == ["service_disconnected"]
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("older", ["entry", "holder"])
-@pytest.mark.parametrize("name", ROWS)
-def test_beside_an_older_node_a_right_cause_stays_right(start, name, older):
-    """Where Piko made the cut, the words of 0.10.0 may remain."""
-    row = ROWS[name]
-    site = start(**row.options)
-    node = getattr(site, older)
-    done = node.run("upgrade", "--binary", built(VERSION_0_10_0) / "piko")
-    assert done.returncode == 0, done.stderr
-    wait_until(lambda: len(node.server.children()) == site.cluster.workers, DEADLINE, node.server.tail)
-    site.start_agents()
-    site.open_streams()
-    row.act(site)
-    is_own_cut = (row.entry or row.holder)[0] == "gateway"
-    former = {SERVICE, LEFT, ("gateway", "tenant_suspended"), ("gateway", None)} if is_own_cut else set()
-    for way in cut_ways(site, row):
-        assert_logs(site, row, way, also_at_nodes=former)

@@ -221,40 +221,6 @@ def test_four_troubles_are_told_apart_after_an_upgrade_and_a_restart(gateway):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_800)
-def test_beside_version_0_5_0(gateway, monkeypatch):
-    released = releases.built(releases.VERSION_0_5_0)
-    monkeypatch.setattr("support.domain.BIN", released)
-    gateway.grow(1)
-    monkeypatch.setattr("support.domain.BIN", BIN)
-    old, new, other = gateway.grow(2)
-    agent = gateway.connect(old)
-    wait_event(other, "acme/web", "online")
-    wait_until(lambda: gateway.visit(3) == {200}, DEADLINE)
-    agent.stop()
-    wait_event(other, "acme/web", "offline", "no_agent")
-    assert gateway.visit(6) == {502}
-    totals = [call(node, "GET", "tenants/acme/usage") for node in gateway.nodes]
-    assert [(one["requests"], one.get("no_agent")) for one in totals] == [(3, None), (3, 4), (3, 4)]
-    assert "node0" in piko("events", *new.control).stderr
-    assert gateway.apply(url=gateway.receiver.url, secret=SECRET).returncode == 1
-    assert "upgrade it first" in piko("server", "apply", gateway.folder / "events.yaml", *new.control).stderr
-
-    gateway.upgrade()
-    gateway.connect(old)
-    assert wait_event(old, "acme/web", "online", "no_agent")
-    gateway.set_webhook()
-    succeeds("events", "--test", *old.control)
-    rollback = ["server", "upgrade", "--binary", released / "piko", *new.control]
-    new.server.expected_errors.append("not upgraded")
-    done = piko(*rollback)
-    assert done.returncode == 1 and "events" in done.stderr, done
-    assert gateway.apply().returncode == 0
-    done = piko(*rollback)
-    assert done.returncode == 1 and "can go back only to 0.11.0" in done.stderr, done
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_800)
 def test_the_events_of_the_previous_release_outlast_an_upgrade_and_a_rollback(gateway, monkeypatch):
     released = releases.built(releases.PREVIOUS)
     monkeypatch.setattr("support.domain.BIN", released)

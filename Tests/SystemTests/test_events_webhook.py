@@ -7,8 +7,7 @@ import signal
 import pytest
 
 from peer.http1 import Connection, wait_until
-from programs import BIN, SLOW
-from support import releases
+from programs import SLOW
 from support.domain import DEADLINE, succeeds
 from support.events import MESSAGE_TIME, call, events, gateway, problems, wait_event  # noqa: F401
 
@@ -142,24 +141,6 @@ def test_a_message_that_gets_400_is_dropped(gateway):
     wait_until(lambda: gateway.receiver.attempts, MESSAGE_TIME * SLOW, "an attempt", 1, 1)
     gateway.connect(node)
     wait_until(lambda: len(set(gateway.receiver.attempts)) == 2, MESSAGE_TIME * SLOW, "the next message", 1, 1)
-
-
-@pytest.mark.parametrize("old", [0, 1], ids=["old recorder", "new recorder"])
-def test_beside_version_0_6_0(gateway, monkeypatch, old):
-    for number in range(2):
-        monkeypatch.setattr("support.domain.BIN", releases.built(releases.VERSION_0_6_0) if number == old else BIN)
-        gateway.grow(1)
-    monkeypatch.setattr("support.domain.BIN", BIN)
-    gateway.set_webhook()
-    assert gateway.apply(format="text").returncode == gateway.apply(ignore=["a"]).returncode == 1
-    agent = gateway.connect(gateway.nodes[1])
-    wait_event(gateway.nodes[0], "acme/web", "online")
-    agent.stop()
-    wait_event(gateway.nodes[1], "acme/web", "offline", "agent_stopped")
-    gateway.receiver.wait_about("acme/web", ["offline"])
-    gateway.upgrade()
-    gateway.connect(gateway.nodes[1])
-    gateway.receiver.wait_about("acme/web", ["offline", "online"])
 
 
 def test_10_000_devices_vanish_together(gateway, nodes):

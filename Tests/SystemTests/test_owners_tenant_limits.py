@@ -9,10 +9,8 @@ import subprocess
 
 import pytest
 
-import programs
 from programs import BIN, SLOW
-from support.releases import EARLIER, earlier  # noqa: F401
-from support.reload import changed, command, configure
+from support.reload import changed, configure
 from support.tenants import KEYS, agent, folder, of, served_by  # noqa: F401
 from support.tokens import RSA, jwk
 
@@ -109,20 +107,3 @@ def test_check_names_every_file(folder, transport):  # noqa: F811
     done = check()
     assert done.returncode == 1 and all(f"/{name}.yaml" in done.stderr for name in wrong) and len(done.stderr) < 3000, done.stderr
     assert all(text in done.stderr for text in ("at most 262144 bytes", "aliases and variables expanded", "more than 8192 values")), done.stderr
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-@pytest.mark.parametrize("earlier", EARLIER[1:], indirect=True)
-def test_a_large_tenant_and_a_released_build(new_node, agent, folder, host, earlier, monkeypatch):  # noqa: F811
-    """The released build rejects the large tenant alone."""
-    folder.write("acme")
-    folder.write("beta", f"proxy_access: {{deny: {blocks(1024)}}}\n")
-    with monkeypatch.context() as patch:
-        patch.setattr(programs, "BIN", earlier)
-        node = start(new_node, folder.path)
-    agent(node, "acme")
-    assert served_by(node, of("acme"), host=host) == "acme"
-    status, said = command(node, "upgrade", "--binary", BIN / "piko")
-    assert status == 0, said
-    assert served_by(node, of("acme"), host=host) == "acme"

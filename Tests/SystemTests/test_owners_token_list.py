@@ -10,12 +10,11 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from peer.http1 import Connection, wait_until
-from programs import BIN, ENVIRONMENT, SLOW
+from programs import ENVIRONMENT, SLOW
 from support.clocks import FakeClock
 from support.domain import DEADLINE, piko, succeeds
 from support.events import call, events, gateway, problems, wait_event  # noqa: F401
 from support.joined import joined  # noqa: F401
-from support.releases import PREVIOUS, VERSION_0_6_0, built
 from support.tokens import SECRET, bearer, token
 from support.users import Member, Team, team  # noqa: F401
 
@@ -250,39 +249,3 @@ def test_each_expiring_token_has_one_warning_whose_command_ends_it(gateway, tmp_
     for text in found.values():
         assert run(first, re.search(r"\(piko (.*)\)", text)[1]).returncode == 0
     assert problems(first, "token_expiring") == []
-
-
-@pytest.mark.soak
-def test_tokens_and_revocations_work_beside_0_6_0_and_after_going_back(team, program, service, monkeypatch):
-    released = built(VERSION_0_6_0)
-    new = team.add()
-    with monkeypatch.context() as patch:
-        patch.setattr("support.domain.BIN", released)
-        old = team.add()
-    call(new, "PUT", "tenants/acme", {})
-    kept, revoked, unlisted, later = (make(node, "acme", role="client") for node in (new, new, old, new))
-    serve(old, program, service, "acme")
-    call(new, "POST", "revocations", {"tenant": "acme", "jti": revoked["jti"]})
-
-    def expect(*statuses):
-        def found(node):
-            return tuple(status(node, "acme", one["token"]) for one in (kept, revoked, unlisted, later))
-
-        wait_until(lambda: found(new) == found(old) == statuses, DEADLINE, lambda: (found(new), found(old)))
-
-    expect(101, 401, 101, 101)
-    succeeds("server", "upgrade", "--binary", built(PREVIOUS) / "piko", *new.control)
-    call(new, "POST", "revocations", {"tenant": "acme", "jti": later["jti"]})
-    expect(101, 401, 101, 401)
-    # This node got all its records as version 0.6.0.
-    succeeds("server", "upgrade", "--binary", BIN / "piko", *old.control)
-    new, old = old, new
-    assert states(new, "acme") == {kept["jti"]: "valid", revoked["jti"]: "revoked", later["jti"]: "revoked"}
-
-    call(new, "PUT", "tenants/beta", {})
-    serve(old, program, service, "beta")
-    with hold_stream(old, "beta", make(new, "beta", role="client")["token"]) as stream:
-        assert "upgrade it" in run(new, "server disconnect --authenticated").stderr
-        assert run(new, "tenants new-keys beta --yes").returncode == 0
-        wait_until(lambda: not flows(stream), 5 * SLOW)
-    expect(101, 401, 101, 401)

@@ -1,31 +1,24 @@
-"""A released cluster with every kind of owner. The probes of the model test show that each credential and guard keeps working."""
+"""A cluster of the previous release with every kind of owner. The model test's probes show that each credential and guard keeps working."""
 
 import shutil
 
 import pytest
 
-from owners import judge
 from owners.histories import fail
 from owners.machine import Steps
 from owners.model import DOMAIN, Effect, Gift, Kind
 from peer.http1 import wait_until
-from programs import BIN, SLOW, Program
+from programs import BIN, SLOW
 from support.domain import succeeds
 from support.joined import DEADLINE
 from support.load import Load
-from support.releases import PREVIOUS, SINCE_0_5_0, VERSION_0_4_0, build_of, built
+from support.releases import PREVIOUS, build_of, built
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
 
 
 class Cluster(Steps):
     node_count = 3
-
-    def violations(self, node, answers):
-        """Version 0.4.0 passes shared cookies, and leaves open streams alone."""
-        for violation in super().violations(node, answers):
-            if self.site.has_rule_commands or not violation.kind.startswith(("a cookie", "a stream stays open")):
-                yield violation
 
     def fill(self):
         changes = self.changes
@@ -44,8 +37,7 @@ class Cluster(Steps):
         changes.route(node, {f"web.acme.{DOMAIN}": Gift("acme/web")})
         rules = {"pump-*": Effect.TOKEN, "ada-web": Effect.OFFICE_ONLY, "acme/web": Effect.HEADER}
         changes.apply_rules(node, [changes.new_rule(*rule) for rule in rules.items()])
-        if self.site.has_rule_commands:
-            changes.add_guard(node, "beta/web", Effect.OFFICE_ONLY)
+        changes.add_guard(node, "beta/web", Effect.OFFICE_ONLY)
         changes.grant(node, self.ada, ["web.shop.test"], self.site.ports[:1])
         changes.grant(node, in_file, [], self.site.ports[1:])
         self.check()
@@ -63,7 +55,6 @@ class Cluster(Steps):
         self.site.history.append(f"upgrade {node.host} to {build}")
         succeeds("server", "upgrade", "--binary", build / "piko", *node.control)
         assert build_of(node.server) == build.resolve()
-        self.site.has_rule_commands |= all(build_of(one.server) == BIN.resolve() for one in self.site.cluster.running)
         self.check()
 
     def own_visits(self):
@@ -77,17 +68,12 @@ class Visits(Load):
         return self.address[client].connect(self.host)
 
 
-@pytest.fixture(params=[VERSION_0_4_0, *SINCE_0_5_0])
-def release(request):
-    return request.param
-
-
 @pytest.fixture
-def cluster(release, monkeypatch, request):
+def cluster(monkeypatch, request):
     """Set up by the release's commands. Later commands are this build's."""
     with monkeypatch.context() as patch:
         for module in "domain", "joined":
-            patch.setattr(f"support.{module}.BIN", built(release))
+            patch.setattr(f"support.{module}.BIN", built(PREVIOUS))
         one = Cluster(fail)
         request.addfinalizer(one.close)
         request.addfinalizer(lambda: print(*one.site.history, sep="\n"))
@@ -120,8 +106,7 @@ def test_it_upgrades_node_by_node_under_load(cluster, program, service):
     cluster.check()
 
 
-@pytest.mark.parametrize("release", [PREVIOUS])
-def test_it_goes_back_under_load_with_what_this_build_stored(cluster, release, program, service, monkeypatch):
+def test_it_goes_back_under_load_with_what_this_build_stored(cluster, program, service, monkeypatch):
     nodes = cluster.site.nodes
     for node in nodes:
         cluster.upgrade(node)
@@ -132,10 +117,10 @@ def test_it_goes_back_under_load_with_what_this_build_stored(cluster, release, p
     before = cluster.own_visits()
     with start_load(nodes, program, service) as load:
         for node in nodes:
-            cluster.upgrade(node, built(release))
+            cluster.upgrade(node, built(PREVIOUS))
             assert cluster.own_visits() == before
             load.more(30)
-    monkeypatch.setattr("support.joined.BIN", built(release))
+    monkeypatch.setattr("support.joined.BIN", built(PREVIOUS))
     cluster.restart()
     cluster.check()
     assert cluster.own_visits() == before
@@ -148,38 +133,5 @@ def test_its_backup_restores(cluster):
     shutil.rmtree(cluster.site.tenants)
     new = cluster.site.cluster.machine()
     new.start("restore", cluster.site.folder / "backup", "--address", new.host, *new.flags)
-    cluster.site.has_rule_commands = True
     cluster.check()
     assert cluster.own_visits() == before
-
-
-@pytest.mark.parametrize("release", [VERSION_0_4_0])
-@pytest.mark.parametrize("adds_rule", [False, True])
-def test_a_node_that_returns_late_serves_nothing_unguarded(cluster, adds_rule):
-    first, second, late = cluster.site.nodes
-    changes = cluster.changes
-    cluster.stop(late)
-    cluster.upgrade(first)
-    cluster.upgrade(second)
-    changes.replace_keys(first, cluster.acme)
-    changes.set(first, cluster.shop, {"public": False})
-    changes.reset(first, cluster.ada)
-    changes.apply_rules(first, [*cluster.model.lists["applied"], changes.new_rule("bob-web", Effect.TOKEN)])
-    if adds_rule:
-        # The others refuse such a rule until they have forgotten the node.
-        rule = {"match": "ada", "require_token": True}
-        wait_until(lambda: cluster.site.ask(first, "POST", "rules", rule), 120 * SLOW, every=2)
-        changes.add_guard(first, "ada", Effect.TOKEN)
-    assert "REFUSED" not in str(cluster.site.history), cluster.site.history
-    cluster.check()
-
-    # It may refuse everyone, and need not become ready. Its own agents matter most, because no other node checks their visitors.
-    late.server = Program([built(VERSION_0_4_0) / "piko", "server", "--server.state-dir", late.state], name="late node")
-    late.server.wait_log("server ready")
-    late.id = late.server.wait_log("this node in its cluster")["node-id"]
-    for listener in filter(cluster.agents.is_permitted, cluster.agents.listeners):
-        cluster.agents.peers.call(listener.connect(late, cluster.model.credential_of(listener.owner)))
-    for node in late, first:
-        assert not list(judge.forbidden_visits(cluster.model, cluster.visitors.visit_all(node)))
-    assert not [str(one) for one in cluster.model.credentials if not one.is_valid and cluster.visitors.admits_agent(late, one)]
-    cluster.upgrade(late)

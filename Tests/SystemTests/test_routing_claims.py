@@ -8,7 +8,6 @@ import subprocess
 
 import pytest
 
-import programs
 from clusters import counter, endpoints, status, status_command, wait_all_active
 from peer import agent as agents
 from peer.http1 import wait_until
@@ -16,7 +15,6 @@ from programs import BIN, SLOW
 from support.claims import ALL, KEY, SHOP, claims, served, setup  # noqa: F401
 from support.library import start  # noqa: F401
 from support.ports import free_port
-from support.releases import earlier  # noqa: F401
 from support.reload import changed, command, configure, wait_for_generations
 from support.tokens import token
 
@@ -231,53 +229,6 @@ def test_the_library_claims_a_port(new_node, setup, start):
         assert client.recv(1) == b"x"
     rival = start("claim", node.upstream_url, endpoint="rival", **options)
     assert "another endpoint claimed it first" in rival.wait_log("^done$")["text"]
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-def test_a_released_node_stops_new_routes_and_claims(clusters, setup, earlier, monkeypatch):
-    nodes = [clusters.node(config=setup.config(1), arguments=CLUSTER_KEY)]
-    nodes.append(clusters.node(config=setup.config(2), arguments=CLUSTER_KEY, join=nodes[:1]))
-    node = nodes[0]
-    wait_all_active(nodes)
-    wait_until(lambda: setup.offer(node, "web", f"host={SHOP}") == "accepted", 10 * SLOW)
-    setup.offer(node, "db", "kind=tcp")
-    with monkeypatch.context() as patch:
-        patch.setattr(programs, "BIN", earlier)
-        old = clusters.node(arguments=CLUSTER_KEY, join=[node])
-    for one in nodes:
-        one.expected_errors += ["a node is too old", "not reloaded"]
-        one.wait_log("^a node is too old", other_node=old.id)
-        assert [(row["problem"], row["other_node"]) for row in status(one, "problems")["problems"]] == [("old_node", old.id)]
-    assert "503 cannot claim host new.test: a node of the cluster runs a version" in setup.offer(node, "web", "host=new.test")
-    assert setup.offer(node, "web", f"host={SHOP}") == "accepted"
-    configure(node, setup.config(1, proxy="routes: [{host: fixed.test, endpoint_id: web}]"))
-    code, said = command(node, "reload")
-    assert code == 1 and "proxy.routes: can't be added or changed" in said and old.id in said
-    wait_until(lambda: served(old.proxy, "web.piko.test") == "web" and "//tcp db" not in endpoints(old, node.id), 10 * SLOW)
-
-    assert command(old, "upgrade", "--binary", BIN / "piko")[0] == 0
-    wait_served(old.proxy, "web")
-    wait_until(lambda: not status(node, "problems")["problems"], 10 * SLOW)
-    changed(node, "reload")
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-def test_routes_in_a_tenants_file_wait_for_a_released_node(clusters, setup, earlier, monkeypatch, tmp_path):
-    (tmp_path / "tenants").mkdir()
-    node = clusters.node(config=setup.config(upstream=f"tenants_dir: {tmp_path / 'tenants'}"))
-    node.expected_errors.append("new routes wait")
-    with monkeypatch.context() as patch:
-        patch.setattr(programs, "BIN", earlier)
-        old = clusters.node(join=[node])
-    wait_all_active([node, old])
-    (tmp_path / "acme").write_text(f'auth: {{hmac_secret_key: "{KEY}"}}\npublic: true\nroutes: [{{host: {SHOP}, endpoint_id: web}}]\n')
-    (tmp_path / "acme").rename(tmp_path / "tenants" / "acme.yaml")
-    node.wait_log("^tenants updated$", changed=["acme"])
-    assert old.id in node.wait_log("new routes wait")["err"] and claims(node) == {}
-    assert old.stop() == 0
-    wait_claims(node, {SHOP: ("web", "configured")})
 
 
 @pytest.mark.soak

@@ -16,7 +16,7 @@ from support.certificates import SecureConnection, certificates, client_context,
 from support.own_faults import frozen
 from support.ports import free_port
 from support.proxy_protocol import binary, four
-from support.releases import VERSION_0_3_0, built
+from support.releases import PREVIOUS, built
 from support.reload import command
 
 pytestmark = pytest.mark.parametrize("transport", ["mux"])
@@ -169,7 +169,7 @@ def test_steered_clients_count_towards_their_address(start, is_shared):
         wait_until(is_admitted, 5 * SLOW, "room for another connection")
 
 
-@pytest.mark.parametrize("release", [None, pytest.param(VERSION_0_3_0, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("release", [None, pytest.param(PREVIOUS, marks=pytest.mark.soak)])
 def test_clients_come_during_an_upgrade(start, release):
     first = built(release) if release else BIN
     node, connect = start(command=lambda _, *words: [first / "piko", *words])

@@ -11,8 +11,7 @@ import support.joined
 import support.sticky
 from peer import agent as agents
 from peer.http1 import request, wait_until
-from programs import BIN, SLOW
-from support import releases
+from programs import SLOW
 from support.domain import piko, succeeds
 from support.joined import joined  # noqa: F401
 from support.own_faults import frozen
@@ -198,59 +197,3 @@ def test_piko_rules_sets_affinity_beside_the_guards(joined, program, replicas): 
     assert replaced.returncode == 0 and "to keep it, give --affinity cookie" in replaced.stderr
     succeeds("rules", "remove", "ada-web", *control)
     wait_until(lambda: roam(Client(1, {}), nodes) == {"a", "b"}, DEADLINE, "no affinity")
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_800)
-def test_a_node_of_0_10_0_keeps_the_key_out(joined, program, replicas, monkeypatch, tmp_path):  # noqa: F811
-    old = releases.built(releases.VERSION_0_10_0)
-    with monkeypatch.context() as patch:
-        patch.setattr(support.joined, "BIN", old)
-        nodes = new, older = joined(2).nodes
-    rules = {"endpoints": [{"match": "ada-web", "affinity": "address"}]}
-    (tmp_path / "tenant.json").write_text(json.dumps(rules))
-    changes = [
-        lambda: piko("rules", "add", "ada-web", "--affinity", "address", *new.control),
-        lambda: new.apply(rules),
-        lambda: piko("tenants", "put", "acme", tmp_path / "tenant.json", *new.control),
-    ]
-    undoings = [
-        lambda: piko("rules", "remove", "ada-web", *new.control),
-        lambda: new.apply({"endpoints": []}),
-        lambda: piko("tenants", "remove", "acme", *new.control),
-    ]
-
-    # The older program may fail in its trial run, before it is asked for its capabilities.
-    reasons = ["the other version can't read", "is not a rule"]
-    new.server.expected_errors += reasons
-    for node in nodes:
-        node.server.expected_errors.append("wait until the old workers have ended")
-
-    def switch(node, programs):
-        return node.run("upgrade", "--binary", programs / "piko")
-
-    def check_mixed():
-        """As in 0.10.0, each node serves its own replica."""
-        wait_until(lambda: [roam(Client(1, {}), [node]) for node in nodes] == [{"a"}, {"b"}], DEADLINE, "local replicas")
-        wait_until(lambda: "upgrade it first" in new.run("apply", tmp_path / "tenant.json", "--dry-run").stderr, DEADLINE, "its version")
-        for change in changes:
-            refused = change()
-            assert refused.returncode == 1 and "upgrade it first" in refused.stderr, refused
-
-    share(program, replicas, nodes)
-    assert new.apply({"proxy": {"affinity": "address"}}).returncode == 0
-    assert switch(new, BIN).returncode == 0
-    check_mixed()
-
-    assert switch(older, BIN).returncode == 0
-    wait_until(lambda: len(roam(Client(1, {}), nodes)) == 1, DEADLINE, "one replica")
-    for change, undo in zip(changes, undoings, strict=True):
-        wait_until(lambda change=change: change().returncode == 0, DEADLINE, lambda change=change: change().stderr, 0.5)
-        refused = switch(new, old)
-        assert refused.returncode == 1 and any(reason in refused.stderr for reason in reasons), refused
-        done = undo()
-        assert done.returncode == 0, done.stderr
-
-    # Its notes outlast the rollback.
-    assert switch(older, old).returncode == 0
-    check_mixed()

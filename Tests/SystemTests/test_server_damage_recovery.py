@@ -11,10 +11,9 @@ import pytest
 
 import abilities
 from peer.http1 import wait_until
-from programs import BIN
 from support.damage import LOST, PrivateFleet, name_of
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import PREVIOUS, VERSION_0_8_0, built
+from support.releases import PREVIOUS, built
 
 MARK = "records.guarded"
 GUARDED, CLOSED, NO_AGENT = 401, 403, 502
@@ -260,18 +259,6 @@ def test_the_operator_is_told_of_an_unsaved_device(joined, service):
         wait_until(lambda: "is not saved" not in site.succeeds("fleet", "show", name), DEADLINE, every=0.5)
     with site.device(obstacle / "card") as agent:
         assert name_of(agent) == name
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("older", ["agent", "server"])
-def test_an_unsaved_device_works_with_0_8_0(public, older):
-    old = built(VERSION_0_8_0)
-    public.node.server.kill()
-    assert public.launch(programs=old if older == "server" else BIN)
-    with public.device("/dev/null/card", programs=old if older == "agent" else BIN) as agent:
-        name = name_of(agent)
-        wait_until(lambda: "listeners" in public.run("fleet", "show", name).stdout, DEADLINE, every=0.2)
-        assert public.node.get(name).status == 200 and "is not saved" not in public.succeeds("fleet", "show", name)
 
 
 @abilities.NAMESPACES.needed

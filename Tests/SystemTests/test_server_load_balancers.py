@@ -27,7 +27,7 @@ def transport() -> str:
 class Balancer:
     """A relay. "http" respells a field of the request; "no-half-close" closes both directions together; "clear" does neither.
     "websocket-only" refuses every other upgrade, as Envoy does. "no-upgrades" removes the Upgrade header.
-    "closes-raw" and "swallows-raw" pass the 101 of every other upgrade, but no data. "older-node" knows no echo probe."""
+    "closes-raw" and "swallows-raw" pass the 101 of every other upgrade, but no data."""
 
     def __init__(self, target: tuple[str, int], kind: str) -> None:
         self.target, self.kind = target, kind
@@ -50,8 +50,6 @@ class Balancer:
             self.heads.append(head)
             if self.kind == "websocket-only" and b"\r\nUpgrade: websocket\r\n" not in head:
                 return writer.write(response(403, "Forbidden"))
-            if self.kind == "older-node" and b"piko-echo/1" in head:
-                return writer.write(response(400, "Bad Request", body=b'{"error":"bad upgrade"}'))
             if self.kind == "no-upgrades":
                 head = head.replace(b"Upgrade: websocket\r\n", b"")
             from_server, to_server = await asyncio.open_connection(*self.target)
@@ -122,7 +120,7 @@ def test_tcp_agent(node, balancer, service, real_agent, real_forward, endpoint, 
 
 
 @pytest.mark.parametrize("kind, setting, expected", [
-    ("http", "auto", "mux"), ("http", "direct", "direct"), ("no-half-close", "auto", "direct"), ("older-node", "auto", "direct")])
+    ("http", "auto", "mux"), ("http", "direct", "direct"), ("no-half-close", "auto", "direct")])
 def test_http_agent(node, balancer, service, real_agent, endpoint, host, kind: str, setting: str, expected: str) -> None:
     front = balancer(node.upstream, kind)
     agent = real_agent(front.address, "http", endpoint, service().port, "--connect.transport", setting)

@@ -18,7 +18,7 @@ from programs import BIN, SLOW, metric
 from support.claims import KEY, SHOP, claims, served, setup  # noqa: F401
 from support.domain import new_site  # noqa: F401
 from support.fleets import fleet, piko, web  # noqa: F401
-from support.releases import SINCE_0_5_0, VERSION_0_3_0, built, upgrade_path
+from support.releases import PREVIOUS, built
 from support.reload import changed, command, configure
 
 # ruff: noqa: F811
@@ -328,11 +328,10 @@ def test_a_mistake_at_the_start_is_a_problem_until_it_is_fixed(new_node):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-@pytest.mark.parametrize("release", [VERSION_0_3_0, *SINCE_0_5_0])
-def test_the_files_of_a_release_stay_whole(server, monkeypatch, release):
-    old = built(release)
-    builds = upgrade_path(old)
-    names = list("abcd"[: 1 + len(builds)])
+def test_the_files_of_the_previous_release_stay_whole(server, monkeypatch):
+    old = built(PREVIOUS)
+    builds = [BIN, old, BIN]
+    names = list("abcd")
     monkeypatch.setattr(programs, "BIN", old)
     node = server.start()
     server.use("a", 1)

@@ -15,7 +15,7 @@ from programs import BIN, SLOW, Program, metric
 from support.confinement import is_sanitized
 from support.load import Load
 from support.logins import WEBSOCKET
-from support.releases import VERSION_0_7_0, built
+from support.releases import PREVIOUS, built
 from support.tokens import SECRET, token
 
 pytestmark = abilities.INSPECTION.needed
@@ -62,10 +62,10 @@ def is_open(stream):
     return stream.read_exactly(4) == b"\x81\x02hi"
 
 
-@pytest.fixture(params=["current", pytest.param("0.7.0", marks=pytest.mark.soak)])
+@pytest.fixture(params=["current", pytest.param("previous", marks=pytest.mark.soak)])
 def tunnel_node(request, new_node, service):
     """A node with one agent of that version, whose token permits only one tunnel."""
-    build = BIN if request.param == "current" else built(VERSION_0_7_0)
+    build = BIN if request.param == "current" else built(PREVIOUS)
     node = new_node(workers=1, tls=True, arguments=["--upstream.auth.hmac-secret-key", SECRET, "--proxy.reconnect-wait", "20s"])
     flags = ["--connect.transport", "mux", "--connect.token", token(sub="ada", piko={"limits": {"max_tunnels": 1}})]
     node.agent = Program([build / "piko", "agent", "http", "web", service(agents.demo).port, *connect_flags(node.upstream), *flags])

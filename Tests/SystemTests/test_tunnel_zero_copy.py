@@ -24,7 +24,6 @@ from support.domain import succeeds
 from support.joined import DOMAIN, joined  # noqa: F401
 from support.middlebox import Middlebox
 from support.ports import free_port
-from support.releases import VERSION_0_4_0, built
 from support.reload import changed, configure
 from support.tcp_ports import connect, echoes, entry, ports
 
@@ -326,13 +325,3 @@ def test_behind_a_proxy_that_ends_tls_streams_stay_in_it(new_node, real_agent, l
 
     proxy = programs.secure(("127.0.0.1", listen(encrypt_again, ssl=front)))
     assert_stays_in_tls(real_agent(proxy, "tcp", "db", listen(greet_and_echo), "--zero-copy", "--grace-period", "1s"), port)
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-def test_with_a_server_of_0_4_0_streams_stay_in_tls(new_node, real_agent, listen, monkeypatch):
-    port = free_port()
-    with monkeypatch.context() as patch:
-        patch.setattr(programs, "BIN", built(VERSION_0_4_0))
-        node = new_node(workers=1, tls=True, config=ports(entry(port, endpoint_id="db")))
-    assert_stays_in_tls(real_agent(node.upstream, "tcp", "db", listen(greet_and_echo), "--zero-copy"), port)

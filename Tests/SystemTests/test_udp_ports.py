@@ -9,12 +9,11 @@ import signal
 import pytest
 
 import abilities
-from clusters import status, wait_all_active
+from clusters import status
 from peer.http1 import request, wait_until
 from peer.secure import connect_flags
-from programs import BIN, SLOW, address_of, metric
+from programs import SLOW, address_of, metric
 from support.claims import ALL, KEY, claims
-from support.releases import VERSION_0_3_0, built
 from support.reload import changed, command, configure
 from support.tcp_ports import CLIENT_KEY, entry, is_served, ports
 from support.tokens import token
@@ -220,21 +219,3 @@ def test_a_thousand_ports_move_in_an_upgrade(new_node, real_agent, echo, tmp_pat
     assert client.wait() and not echo.moved() and metric(node, "piko_udp_flows_opened_total") == 1
     assert all(Client(port, host).is_dropped(node, "no_tunnel") for port in range(12000, 12999, 37))
     node.assert_descriptors_return_to(before, more=40)
-
-
-@pytest.mark.soak
-def test_version_0_3_0_refuses_udp_agents_and_is_upgraded_to_udp_ports(clusters, real_agent, program, echo):
-    port, released = udp_port(), built(VERSION_0_3_0)
-    tcp = entry(port, endpoint_id="ssh")
-    old = clusters.node(config=ports(tcp), command=lambda _, *words: [released / "piko", *words])
-    new = clusters.node(join=[old])
-    wait_all_active([old, new])
-    refused = real_agent(old.upstream, "udp", "late", echo.port, wait=False)
-    wait_until(lambda: "the server has no UDP" in refused.log, 10 * SLOW, refused.tail)
-    real_agent(new.upstream, "udp", "echo", echo.port)
-    forward = program("forward", "udp", "127.0.0.1:0", "echo", *connect_flags(old.proxy))
-    private = Client(address_of(forward.wait_log("listening")["addr"])[1]).wait()
-    configure(old, ports(tcp, udp_entry(port, endpoint_id="echo")))
-    assert command(old, "upgrade", "--binary", BIN)[0] == 0
-    public = Client(port).wait()
-    assert public.wait() and private.wait() and not echo.moved()

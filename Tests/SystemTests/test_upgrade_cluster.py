@@ -1,4 +1,4 @@
-"""A TLS cluster of an earlier release with tenants and stored usage upgrades node by node under load. It loses no request and no usage."""
+"""A TLS cluster of the previous release with tenants and stored usage upgrades node by node under load. It loses no request and no usage."""
 
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ from programs import BIN, SLOW, metric
 from support.admin import Health, usage
 from support.fleets import CLUSTER_KEY
 from support.ports import free_port
-from support.releases import EARLIER, SINCE_0_5_0, VERSION_0_3_0, VERSION_0_4_0, build_of, built
+from support.releases import PREVIOUS, build_of, built
 from support.reload import command
 from support.tenants import KEYS, Folder, of
 from support.tokens import token
@@ -172,7 +172,7 @@ def drain_and_replace(site, node):
     assert node.stop() == 0
     site.progress()
     site.health.nodes[node.id] = site.start_node(node.id, BIN)
-    # Since 0.5.0, a drain lasts through a restart.
+    # A drain lasts through a restart.
     code, text = command(site.nodes[node.id], "drain", "--off")
     assert code == 0, text
 
@@ -181,10 +181,8 @@ def drain_and_replace(site, node):
 @pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("security", ["tls"])
 @pytest.mark.parametrize("upgrade", [upgrade_in_place, drain_and_replace])
-@pytest.mark.parametrize("commit", [EARLIER[1], VERSION_0_3_0, VERSION_0_4_0, *SINCE_0_5_0])
-def test_a_cluster_upgrades_without_losing_requests_or_usage(tmp_path, clusters, peers, real_agent, service, monkeypatch, upgrade, commit):
-    """With `direct`, a retiring worker of 0.1.0 can strand a request, which gets 504 after 30 s (docs/upgrading-older.md)."""
-    earlier = built(commit)
+def test_a_cluster_upgrades_without_losing_requests_or_usage(tmp_path, clusters, peers, real_agent, service, monkeypatch, upgrade):
+    earlier = built(PREVIOUS)
     site = Site(tmp_path, clusters, peers, real_agent, service, monkeypatch)
     site.restart(earlier)
     with site.under_load(earlier):

@@ -5,7 +5,6 @@
 import contextlib
 import os
 import re
-import socket
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,7 +13,7 @@ import pytest
 
 import abilities
 from peer.http1 import request, wait_until
-from programs import BIN, ROOT, SLOW, address_of, become
+from programs import BIN, ROOT, address_of, become
 from support.control_socket import ControlSocket
 from support.domain import DEADLINE, new_site, piko  # noqa: F401
 from support.reload import changed, command, compiled
@@ -88,20 +87,6 @@ def test_each_command_takes_effect_or_fails(new_site, tmp_path):
     assert answers["disconnect"]["agents"] == 0
     assert answers["drain"] == {"ready": False}
     assert request(address_of(site.ready["admin_addr"]), target="/ready", host="localhost").status == 503
-
-
-@pytest.mark.parametrize(("words", "code"), [(["new-keys", "--yes"], 1), (["reload"], 1), (["upgrade"], 0)])
-def test_only_upgrade_accepts_the_answer_that_an_older_server_gives_to_all(tmp_path_factory, words, code):
-    path = tmp_path_factory.mktemp("old") / "s"
-    with socket.socket(socket.AF_UNIX) as server, ThreadPoolExecutor(1) as pool:
-        server.bind(str(path))
-        server.listen()
-        server.settimeout(30 * SLOW)
-        run = pool.submit(piko, "server", *words, "--server.control-socket", path)
-        with server.accept()[0] as client:
-            client.recv(4096)
-            client.sendall(b'{"version": "0.10.0", "from_version": "0.9.0", "generation": 2}\n')
-        assert run.result().returncode == code and (INTERRUPTED in run.result().stderr) == (code == 1), run.result()
 
 
 @abilities.OTHER_USERS.needed

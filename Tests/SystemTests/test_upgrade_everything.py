@@ -1,4 +1,4 @@
-"""Installations upgrade to this build under load, and go back if they can. They lose no request, and nothing that they have stored."""
+"""Installations upgrade to this build under load, and go back. They lose no request, and nothing that they have stored."""
 
 import pytest
 
@@ -7,13 +7,9 @@ from peer.http1 import wait_until
 from programs import BIN, SLOW
 from support.domain import Laptop, Site, succeeds
 from support.load import Load
-from support.releases import SINCE_0_5_0, VERSION_0_3_0, build_of, built, upgrade_path
+from support.releases import PREVIOUS, build_of, built
 
-pytestmark = [
-    pytest.mark.soak,
-    pytest.mark.timeout(1_800 * SLOW),
-    pytest.mark.parametrize("release", [VERSION_0_3_0, *SINCE_0_5_0]),
-]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
 
 
 def switch_cluster(run, build):
@@ -35,18 +31,13 @@ def switch_cluster(run, build):
     run.inspect()
 
 
-def test_a_cluster_with_all_features(tmp_path, release):
-    earlier = built(release)
+def test_a_cluster_with_all_features(tmp_path):
+    earlier = built(PREVIOUS)
 
     def scenario(run):
         run.interrupt_with([run.operations.reload])
-        if release == VERSION_0_3_0:
-            # It drops a login that waits for the provider while the node upgrades. Sessions and unfinished logins are still tested.
-            run.traffic.probes = [probe for probe in run.traffic.probes if probe.name != "new login"]
         switch_cluster(run, BIN)
         run.restart_all()
-        if earlier not in upgrade_path(earlier):
-            return
         switch_cluster(run, earlier)
         run.restart_all()
         # The same without a handover: each build starts from the files that the other one left.
@@ -58,8 +49,8 @@ def test_a_cluster_with_all_features(tmp_path, release):
     assert not findings, findings.report()
 
 
-def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request, release):
-    earlier = built(release)
+def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request):
+    earlier = built(PREVIOUS)
     monkeypatch.setattr("support.domain.BIN", earlier)
     site, laptop = Site(tmp_path), Laptop(tmp_path / "home", program)
     request.addfinalizer(site.stop)
@@ -86,7 +77,7 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
     invite_and_revoke()
     load = Load(site.address, f"ada.localhost:{site.port}", "POST", b"x" * 1_000, clients=2)
     try:
-        for build in upgrade_path(earlier):
+        for build in BIN, earlier, BIN:
             load.more(50)
             succeeds("server", "upgrade", "--binary", build / "piko", *site.control)
             assert build_of(site.server) == build.resolve()
@@ -97,7 +88,7 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
     finally:
         load.stop()
     assert load.failures == []
-    for build in upgrade_path(earlier)[-2:]:
+    for build in earlier, BIN:
         site.stop()
         monkeypatch.setattr("support.domain.BIN", build)
         site.start()

@@ -1,4 +1,4 @@
-"""An upgrade from the build of an earlier commit to this one: what is handed over and what processes say to each other is versioned."""
+"""An upgrade from the previous release to this build: what is handed over and what processes say to each other is versioned."""
 
 import os
 import re
@@ -15,17 +15,15 @@ from peer import agent as agents
 from peer import http1
 from programs import BIN, metric
 from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
-from support.failure_causes import assert_named, row
 from support.load import LoadProcess
-from support.ports import free_port
-from support.releases import EARLIER, RELEASES, SINCE_0_5_0, VERSION_0_3_0, VERSION_0_4_0, built, earlier  # noqa: F401
-from support.releases import build_of, upgrade_path
-from support.reload import broken_programs, changed, command, configure, wait_for_generations
+from support.releases import PREVIOUS, build_of, built
+from support.reload import broken_programs, command, configure, wait_for_generations
 from support.services import demo  # noqa: F401
-from support.tcp_ports import echoes, entry, is_served, ports
 
-# The fixture `earlier` alone gives the builds that know no ports, claims or rules.
-every_release = pytest.mark.parametrize("earlier", RELEASES, indirect=True)
+
+@pytest.fixture
+def earlier():
+    return built(PREVIOUS)
 
 
 def version_of(build):
@@ -35,8 +33,7 @@ def version_of(build):
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
 @pytest.mark.also_tls
-@every_release
-def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, endpoint, host, earlier, monkeypatch):
+def test_upgrade_from_the_previous_release(new_node, real_agent, service, demo, endpoint, host, earlier, monkeypatch):
     monkeypatch.setattr(programs, "BIN", earlier)
     node = new_node(arguments=["--proxy.access-log.disable"])
     assert Path(os.readlink(f"/proc/{node.pid}/exe")).parent == earlier.resolve()
@@ -53,13 +50,9 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     assert {worker["version"] for worker in clusters.status(node, "workers")["workers"]} == {version_of(earlier), version_of(BIN)}
     if node.tls:
         kept = http1.Connection(node.proxy)     # that response was its last
-    for build in upgrade_path(earlier)[1:]:
+    for build in earlier, BIN:
         status, said = command(node, "upgrade", "--binary", build / "piko")
         assert status == 0, said
-    if earlier not in upgrade_path(earlier):
-        node.expected_errors.append("not upgraded")
-        status, said = command(node, "upgrade", "--binary", earlier / "piko")
-        assert status == 1 and f"version {version_of(earlier)} is too old" in said, said
     assert kept.request(host=host).status == 200
     report = load.stop()
     assert report["failures"] == 0, report["first"]
@@ -70,7 +63,6 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-@every_release
 def test_a_failed_upgrade_falls_back(new_node, real_agent, service, endpoint, host, earlier, tmp_path):
     """The earlier supervisor must read the state that this one hands back."""
     node = new_node(command=lambda _, *words: [earlier / "piko", *words])
@@ -90,7 +82,6 @@ def test_a_failed_upgrade_falls_back(new_node, real_agent, service, endpoint, ho
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-@every_release
 def test_a_reload_with_new_keys_leaves_old_workers_alive(new_node, real_agent, service, endpoint, earlier, monkeypatch):
     monkeypatch.setattr(programs, "BIN", earlier)
     node = new_node(config="{}")
@@ -110,7 +101,6 @@ def test_a_reload_with_new_keys_leaves_old_workers_alive(new_node, real_agent, s
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-@every_release
 def test_clients_with_tls_and_agents_of_both(new_node, real_agent, service, endpoint, certificates, earlier, monkeypatch):  # noqa: F811
     """A client with TLS can't move: while workers of both builds live, each relays to the other's agents."""
     monkeypatch.setattr(programs, "BIN", earlier)
@@ -139,7 +129,7 @@ def test_clients_with_tls_and_agents_of_both(new_node, real_agent, service, endp
     threads = [threading.Thread(target=client, args=[number]) for number in range(len(served))]
     for thread in threads:
         thread.start()
-    for folder in upgrade_path(earlier):
+    for folder in BIN, earlier, BIN:
         mark = sum(served)
         http1.wait_until(lambda: sum(served) > mark + 200, 60 * programs.SLOW, "requests")
         status, said = command(node, "upgrade", "--binary", folder / "piko")
@@ -154,56 +144,10 @@ def test_clients_with_tls_and_agents_of_both(new_node, real_agent, service, endp
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-@pytest.mark.parametrize("earlier", EARLIER[:1], indirect=True)
-def test_a_reload_names_what_earlier_workers_did_not_hear(new_node, real_agent, demo, endpoint, earlier, monkeypatch):
-    """They go on as they were until their last connection ends."""
-    monkeypatch.setattr(programs, "BIN", earlier)
-    node = new_node(workers=1, config="proxy: {timeout: 30s}\n")
-    monkeypatch.setattr(programs, "BIN", BIN)
-    real_agent(node.upstream, "tcp", endpoint, demo[1], "--access-log.disable")
-    client = http1.Connection(node.proxy, timeout=60)
-    client.send(f"GET /_piko/v1/tcp/{endpoint} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: piko-raw/1\r\n\r\nhello")
-    client.read_until(b"\r\n\r\n")
-    assert client.read_exactly(5) == b"hello"
-    status, said = command(node, "upgrade", "--binary", BIN / "piko")
-    assert status == 0, said
-    (Path(node.folder.name) / "server.yaml").write_text("proxy: {timeout: 20s}\n")
-    status, said = command(node, "reload")
-    assert status == 0 and "unheard:" in said and "keeps the old values of proxy.timeout" in said, said
-    client.send("again")
-    assert client.read_exactly(5) == b"again"
-    client.close()
-    wait_for_generations(node, 1)
-    status, said = command(node, "reload")
-    assert status == 0 and "unheard" not in said, said
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-@pytest.mark.parametrize("earlier", EARLIER[:1], indirect=True)
-def test_failures_are_counted_in_the_earlier_memory(new_node, real_agent, endpoint, host, earlier, monkeypatch):
-    """The earlier build laid out the counters, and knew no causes."""
-    monkeypatch.setattr(programs, "BIN", earlier)
-    node = new_node()
-    monkeypatch.setattr(programs, "BIN", BIN)
-    real_agent(node.upstream, "http", endpoint, 1)
-    assert http1.request(node.proxy, host=host).status == 502
-    status, said = command(node, "upgrade", "--binary", BIN / "piko")
-    assert status == 0, said
-    wait_for_generations(node, 1)
-    assert http1.request(node.proxy, host=host).status == 502
-    assert_named(node, endpoint, "service_unreachable", 0)
-    assert row(node, endpoint)["errors"] == 2
-    assert http1.request(node.upstream, target=f"/piko/v1/upstream/{endpoint}", host="x").status >= 400
-    assert metric(node, "piko_failures_total", cause="invalid_request", port="upstream") == 1
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("security", ["tls"])
-def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
-    """Each node has an agent of another build, and gets requests for all of them. Then each earlier node upgrades."""
-    builds = [*map(built, [*EARLIER, VERSION_0_3_0, VERSION_0_4_0, *SINCE_0_5_0]), BIN]
+def test_a_cluster_of_both_builds(new_node, real_agent, demo, earlier, monkeypatch):
+    """Each node has an agent of the other build, and gets requests for both. Then the earlier node upgrades, goes back and upgrades again."""
+    builds = [earlier, BIN]
     cluster, nodes = clusters.Clusters(new_node), []
     for folder in builds:
         monkeypatch.setattr(programs, "BIN", folder)
@@ -215,30 +159,10 @@ def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
     http1.wait_until(lambda: all(http1.request(node.proxy, host=f"{name}.example.com").status == 200 for node in nodes for name in names),
                      30 * programs.SLOW, "all routes")
     loads = [LoadProcess(node, ",".join(names), kept=6, fresh=1, websockets=3, bodies="0,100,70000") for node in nodes]
-    for node, folder in zip(nodes, builds[:-1]):
-        for target in upgrade_path(folder):
-            mark = metric(nodes[-1], "piko_proxy_requests_total")
-            http1.wait_until(lambda: metric(nodes[-1], "piko_proxy_requests_total") > mark + 1_000, 60 * programs.SLOW, "requests", 0.2)
-            status, said = command(node, "upgrade", "--binary", target / "piko")
-            assert status == 0, said
+    for target in BIN, earlier, BIN:
+        mark = metric(nodes[1], "piko_proxy_requests_total")
+        http1.wait_until(lambda: metric(nodes[1], "piko_proxy_requests_total") > mark + 1_000, 60 * programs.SLOW, "requests", 0.2)
+        status, said = command(nodes[0], "upgrade", "--binary", target / "piko")
+        assert status == 0, said
     for report in [load.stop() for load in loads]:
         assert report["failures"] == 0, report["first"]
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(1_200)
-def test_tcp_ports_between_versions(new_node, real_agent, demo, endpoint, earlier, monkeypatch):
-    """Earlier workers keep their streams when they hear of new settings."""
-    monkeypatch.setattr(programs, "BIN", earlier)
-    node = new_node(config="{}")
-    monkeypatch.setattr(programs, "BIN", BIN)
-    real_agent(node.upstream, "tcp", endpoint, demo[1], "--access-log.disable")
-    port = free_port()
-    with http1.Connection(node.proxy, timeout=60) as before:
-        before.send(f"GET /_piko/v1/tcp/{endpoint} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: piko-raw/1\r\n\r\n")
-        before.read_until(b"\r\n\r\n")
-        status, said = command(node, "upgrade", "--binary", BIN / "piko")
-        assert status == 0, said
-        configure(node, ports(entry(port, endpoint_id=endpoint)))
-        changed(node, "reload")
-        assert echoes(before) and is_served(port)

@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "Image"))
+sys.path.append(str(Path(__file__).resolve().parents[2] / "SystemTests"))
 import controller_parts  # noqa: E402
 import domain_parts  # noqa: E402
 import gateway_api  # noqa: E402
@@ -19,28 +20,22 @@ import server_parts  # noqa: E402
 from cluster import Cluster, Failure  # noqa: E402
 from enclosure import ROOT, run_enclosed, write_images  # noqa: E402
 from report import bad, finish, say, step  # noqa: E402
+from support import releases  # noqa: E402
 
-# The parts that upgrade, each with its image's tag and the commit that it starts from.
-EARLIER = {"updates": ("earlier", "21491d6e01c735d135744802f19a265aefe32035"),
-           "former": ("former", "942bf17a2baa9102205fa5f86a1360dc12645599"),
-           "released": ("released", "608c2cf74014c56f91f613d554b42d1504402eb4")}
+# These parts start from the previous release.
+UPGRADING = {"updates", "released"}
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
     server_parts.installs, server_parts.zero, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
-    domain_parts.guide, domain_parts.machine, domain_parts.former, domain_parts.released, domain_parts.proxied, rendered_chart.rendered,
+    domain_parts.guide, domain_parts.machine, domain_parts.released, domain_parts.proxied, rendered_chart.rendered,
     controller_parts.services, controller_parts.ingress, controller_parts.balance, nginx_parts.logins, nginx_parts.sticky,
     controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
 
 
-def unpack_earlier(commit, folder, *paths):
-    folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-x", "-C", folder], input=subprocess.check_output(["git", "-C", ROOT, "archive", commit, *paths]), check=True)
-
-
-def build_earlier(commit):
-    """The folder of its programs, which the system tests share."""
-    command = [sys.executable, "-B", "-m", "support.releases", commit]
-    return Path(subprocess.check_output(command, cwd=ROOT / "Tests/SystemTests", text=True).strip())
+def unpack_previous_release(folder):
+    folder.mkdir()
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", releases.PREVIOUS, "operations/helm"])
+    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
 
 
 def outside(given):
@@ -50,16 +45,17 @@ def outside(given):
     images = {"localhost/piko:test": [binaries / name for name in [*SERVER_PROGRAMS, "piko-agent", "piko-kubernetes"]],
               "localhost/services:test": [binaries / "piko-demo-service", Path(shutil.which("etcd"))],
               "localhost/pause:test": [Path(shutil.which("sleep"))]}
-    earlier = [EARLIER[part] for part in given.parts if part in EARLIER]
-    for tag, commit in earlier:
-        images[f"localhost/piko:{tag}"] = [(vars(given)[tag] or build_earlier(commit)) / name for name in SERVER_PROGRAMS]
+    upgrades = not UPGRADING.isdisjoint(given.parts)
+    if upgrades:
+        released = given.released or releases.built(releases.PREVIOUS)
+        images["localhost/piko:released"] = [released / name for name in SERVER_PROGRAMS]
     os.environ["PATH"] = f"{binaries}:{os.environ['PATH']}"
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="piko-kubernetes-", dir="/var/tmp") as name:
         folder = Path(name)
         write_images(folder, images)
-        for tag, commit in earlier:
-            unpack_earlier(commit, folder / tag, "operations/helm", "docs")
+        if upgrades:
+            unpack_previous_release(folder / "released")
         return run_enclosed(folder.name, [sys.executable, "-B", __file__, "--inside", folder, *given.parts])
 
 
@@ -80,7 +76,7 @@ def inside(given):
 
 def main():
     parser = argparse.ArgumentParser(prog="script/check kubernetes")
-    for name in ("--binaries", "--earlier", "--former", "--released", "--inside"):
+    for name in ("--binaries", "--released", "--inside"):
         parser.add_argument(name, type=Path)
     parser.add_argument("parts", nargs="*", default=list(PARTS))
     given = parser.parse_args()

@@ -10,7 +10,6 @@ import time
 from pathlib import Path
 
 import outside
-import yaml
 from cluster import PUBLIC, Failure, run, wait_until
 from outside import ROOTS, running, visitor
 from report import expect, ok
@@ -57,7 +56,7 @@ class Users(contextlib.ExitStack):
         self.enter_context(running(f"piko http {name} 3000 --access-log.disable"))
         self.statuses[name] = status
 
-    def arrive(self, piko=POD, has_rules=True):
+    def arrive(self, piko=POD):
         self.invite, self.revoked = run(f"{piko} server invite ada"), run(f"{piko} users invite eve")
         run(f"{piko} users revoke eve")
         if piko == POD:
@@ -68,9 +67,8 @@ class Users(contextlib.ExitStack):
         outside.log_in(self.invite)
         self.share("ada", 200)
         self.share("ada-applied", 403)
-        if has_rules:
-            run(f"{piko} rules add ada-ruled --allow-ip 192.0.2.0/24")
-            self.share("ada-ruled", 403)
+        run(f"{piko} rules add ada-ruled --allow-ip 192.0.2.0/24")
+        self.share("ada-ruled", 403)
         self.key = run(f"{piko} server admin-key billing").strip()
         admin = self.cluster.address("piko", "piko-admin") if piko == POD else "127.0.0.1"
         self.api(admin, "PUT", "tenants/acme", {"domains": [f"acme.{DOMAIN}"], "public": True})
@@ -245,7 +243,7 @@ def machine(cluster):
 
 
 def released(cluster):
-    """The chart and the image of version 0.11.0, installed as its guide says."""
+    """The chart and the image of the previous release, installed as its guide says."""
     with Users(cluster) as users:
         outside.new_namespace(cluster)
         release("install", f"{AUTOMATIC} --set image.tag=released", chart="released/operations/helm/piko")
@@ -253,26 +251,8 @@ def released(cluster):
         settle(cluster)
         users.arrive()
         users.check_pods("before the upgrade")
-        change_gracefully(cluster, "the upgrade from 0.11.0", AUTOMATIC)
+        change_gracefully(cluster, "the upgrade from the previous release", AUTOMATIC)
         users.check_pods("after the upgrade")
-    outside.delete_namespace(cluster)
-
-
-def former(cluster):
-    """The chart, the image and the guide's values of version 0.4.0."""
-    text = Path("former", "docs/guides/kubernetes.md").read_text().replace("piko.example.com", DOMAIN)
-    values = yaml.safe_load(re.search(r"values.yaml <<'END'\n(.*?)END", text, re.S)[1]) | SMALL
-    with Users(cluster) as users:
-        outside.new_namespace(cluster)
-        run("kubectl -n piko create secret tls piko-tls --cert own.crt --key own.key")
-        release("install", "--set image.tag=former", values, "former/operations/helm/piko")
-        outside.give_address(cluster)
-        settle(cluster)
-        users.arrive(has_rules=False)
-        change_gracefully(cluster, "the upgrade from 0.4.0", values=values)
-        users.check_pods("after the upgrade")
-        change_gracefully(cluster, "the change to domain", f"{AUTOMATIC} --set tls.proxy.secretName=piko-tls")
-        users.check_pods("with domain")
     outside.delete_namespace(cluster)
 
 

@@ -90,8 +90,8 @@ def start_agents(namespace, server):
 def updates(cluster):
     cluster.namespace("updates")
     values = {"replicaCount": 3, "server": SERVER, "tls": with_tls("updates")}
-    earlier = {"image": {"repository": "localhost/piko", "tag": "earlier"}}
-    helm("install", "piko", cluster.folder / "earlier/operations/helm/piko", "updates", values | earlier)
+    earlier = {"image": {"repository": "localhost/piko", "tag": "released"}}
+    helm("install", "piko", cluster.folder / "released/operations/helm/piko", "updates", values | earlier)
     wait_until(lambda: known_nodes(cluster, "updates") == [3, 3, 3], 90, "the earlier release forms a cluster", 1)
     agents = start_agents("updates", {"url": "https://piko-upstream.updates:8001", "caSecretName": "tls"})
     client = Client(cluster.address("updates", "piko-proxy"), authority="updates.crt")

@@ -86,9 +86,6 @@ class Leaks:
         ends = {sockets[one][:2] for own in before.values() for _, one in own if one in sockets and sockets[one][2] != LISTENING}
         for pid, name in names.items():
             others = sorted(one for one in held[pid] if sockets.get(one) not in connections[pid])
-            # A baseline from before 0.8.0 lacks the lock. A second one is still a leak.
-            if locks := [one for one in others if one.endswith("/server.lock")]:
-                others.remove(locks[0])
             if len(others) > (first := self.baseline("descriptors", name, len(others))) + SPARE_DESCRIPTORS:
                 return f"{name} holds {len(others)} descriptors beside its connections, and began with {first}: {others}"
             if stray := [one for one in connections[pid] if one[2] != ESTABLISHED or (one[1], one[0]) not in ends]:

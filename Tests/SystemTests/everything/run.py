@@ -10,7 +10,7 @@ from programs import BIN
 
 from .checks import Check, Findings, eventually
 from .crashes import Crashes
-from .features import FEATURES, NEW_FEATURES
+from .features import FEATURES
 from .leaks import Leaks
 from .operations import Operations
 from .site import Site
@@ -33,7 +33,7 @@ class Run:
     def __init__(self, folder, seed, build=BIN):
         self.findings, self.counts = Findings(), collections.Counter()
         self.site = Site(folder, self.findings, random.Random(seed), build)
-        self.site.features = [feature(self.site) for feature in FEATURES + ([] if self.site.runs_0_3_0 else NEW_FEATURES)]
+        self.site.features = [feature(self.site) for feature in FEATURES]
         self.crashes, self.leaks = Crashes(self.site), Leaks(self.site)
 
     def feature(self, kind):

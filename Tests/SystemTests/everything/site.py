@@ -17,7 +17,6 @@ from .services import Services
 from .visits import NamedAddress
 from support.acme_ca import Authority
 from support.ports import free_port
-from support.releases import VERSION_0_3_0, is_release
 from support.reload import changed, configure
 from support.tokens import bearer, token
 
@@ -67,10 +66,6 @@ class Site:
         self.services = Services(findings, folder, self.authority)
         self.certificate = self.services.certificate(self.upstream_name)
         self.admin_token = token(key("operators"), seconds=DAY, sub="operator", piko={"manage_fleet": True})
-
-    @property
-    def runs_0_3_0(self):
-        return is_release(self.build, VERSION_0_3_0)
 
     # ---- Addresses and tokens ----
 

@@ -1,6 +1,6 @@
-"""Builds the programs of earlier releases.
+"""Builds the programs of the previous release, which is the only one that tests run.
 
-As a program, it builds the given commits or all releases, and prints their folders. Then no test spends its time limit on a build.
+As a program, it builds that release or a given commit, and prints the folder. Then no test spends its time limit on a build.
 """
 
 import fcntl
@@ -11,28 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from programs import BIN, ROOT
+from programs import ROOT
 
-# A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
-EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802f19a265aefe32035"]
-# Both of those report 0.1.0. This one has the formats of the second.
-VERSION_0_2_0 = "82c78f47060cc8859f3156ed6781d629ecb0382e"
-VERSION_0_3_0 = "b27b4958c1c8773036ba343eb53aa96a164664b0"
-VERSION_0_4_0 = "942bf17a2baa9102205fa5f86a1360dc12645599"
-VERSION_0_5_0 = "2736020c2f0a971be240852fde1b12702f17bf5f"
-VERSION_0_6_0 = "6ff2ddb422ad1d4177a2ffd875e61e2bfaf292b9"
-VERSION_0_7_0 = "95120c977ce560ef2593bacdd016bd7e4cae240b"
-VERSION_0_8_0 = "a25e9129798d16ce95934ad0f29811a0f5906a76"
-VERSION_0_9_0 = "fe01b03c834be59e8546d4ea7ccc0950bf96bb76"
-VERSION_0_10_0 = "1c12ba1b7e29531d7852499cbedeb06bddc3634e"
 PREVIOUS = "608c2cf74014c56f91f613d554b42d1504402eb4"  # 0.11.0
-SINCE_0_5_0 = [VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0, VERSION_0_8_0, VERSION_0_9_0, VERSION_0_10_0, PREVIOUS]
-RELEASES = [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0, *SINCE_0_5_0]
-
-
-@pytest.fixture(scope="session", params=[*EARLIER, VERSION_0_2_0])
-def earlier(request):
-    return built(request.param)
 
 
 def built(commit):
@@ -46,16 +27,6 @@ def built(commit):
             build(commit, folder)
             finished.touch()
     return folder / ".build" / "debug"
-
-
-def is_release(programs, commit):
-    """Whether `built(commit)` gives that folder. It builds nothing."""
-    return commit in programs.parts
-
-
-def upgrade_path(earlier):
-    """The builds that a node of that release runs in turn. Only the previous release has a way back."""
-    return [BIN, earlier, BIN] if is_release(earlier, PREVIOUS) else [BIN]
 
 
 def build(commit, folder):
@@ -73,7 +44,6 @@ def build_of(program):
 
 if __name__ == "__main__":
     try:
-        for release in sys.argv[1:] or RELEASES:
-            print(built(release))
+        print(built(sys.argv[1] if sys.argv[1:] else PREVIOUS))
     except pytest.skip.Exception as reason:
         sys.exit(reason.msg)

@@ -19,6 +19,24 @@ from .tokens import Tokens
 from .udp import UDP
 from .usage import Usage
 
-FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices, Records]
-# A run that starts with 0.3.0 leaves these out.
-NEW_FEATURES = [StoredTenant, UDP, SecretLink, Events, AdminHost]
+FEATURES = [
+    Certificates,
+    Tenants,
+    Protocols,
+    Routes,
+    Tokens,
+    Usage,
+    Rules,
+    Login,
+    ForwardAuth,
+    AgentGuards,
+    Ports,
+    Claims,
+    Devices,
+    Records,
+    StoredTenant,
+    UDP,
+    SecretLink,
+    Events,
+    AdminHost,
+]

@@ -1,7 +1,6 @@
 """The API at `admin.host`. Whatever happens to the nodes, a key opens it and nothing else does."""
 
 from peer.http1 import Connection
-from programs import BIN
 from support.api import new_key
 from support.tokens import bearer
 
@@ -13,13 +12,8 @@ HOST = "admin.piko.test"
 
 
 class AdminHost(Feature):
-    def __init__(self, site):
-        super().__init__(site)
-        # Earlier releases don't know the setting.
-        self.is_used = site.build == BIN
-
     def node_settings(self, address):
-        return {"admin": {"host": HOST}} if self.is_used else {}
+        return {"admin": {"host": HOST}}
 
     def start(self):
         self.key = new_key(self.site.nodes[ADDRESSES[0]].control_socket, "host")
@@ -34,5 +28,4 @@ class AdminHost(Feature):
         return None
 
     def verify(self, after_faults):
-        if self.is_used:
-            eventually(Check.STATE, self.fault)
+        eventually(Check.STATE, self.fault)

@@ -29,15 +29,13 @@ class Certificates(Feature):
     def __init__(self, site):
         super().__init__(site)
         self.http, self.dns = free_port(), free_port()
-        # Version 0.3.0 needs a shared folder.
-        self.storage = str(site.folder / "acme") if site.runs_0_3_0 else ""
         site.children.append("piko acme-dns")
         ports = {"http-01": self.http, "tls-alpn-01": site.ports.proxy, "dns-01": self.dns}
         site.authority.targets = {kind: [(address, port) for address in site.nodes] for kind, port in ports.items()}
 
     def node_settings(self, address):
         authority = self.site.authority
-        acme = {"accept_terms": True, "directory": f"{authority.url}/directory", "storage": self.storage}
+        acme = {"accept_terms": True, "directory": f"{authority.url}/directory"}
         return {
             "acme": {**acme, "dns": {"bind_addr": f"{address}:{self.dns}"}},
             "proxy": {

@@ -1,6 +1,5 @@
 """Events. Whatever happens to the nodes, each answers with a whole list."""
 
-from programs import BIN
 from support.api import Api
 
 from ..checks import Check, eventually
@@ -11,9 +10,6 @@ class Events(Feature):
     def fault(self):
         for address in self.site.nodes:
             answer = Api((address, self.site.ports.admin), self.site.admin_token).send("GET", "events?limit=1000")
-            # An earlier release has no such route.
-            if answer.status == 404 and self.site.build != BIN:
-                continue
             if b'"online"' not in answer.body:
                 return f"a node lists no endpoint that came online: {answer}"
         return None

@@ -23,10 +23,8 @@ class Ports(Feature):
             ]
             for tenant in TENANTS
         }
-        # Version 0.3.0 doesn't know this key.
-        if not site.runs_0_3_0:
-            for database, vault in self.own.values():
-                database["zero_copy"] = vault["zero_copy"] = True
+        for database, vault in self.own.values():
+            database["zero_copy"] = vault["zero_copy"] = True
 
     def node_settings(self, address):
         fixed = {"bind_addr": f"{address}:{self.fixed}", "endpoint_id": "acme/db", "access": {"deny": [STRANGER]}}

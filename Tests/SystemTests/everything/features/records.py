@@ -11,5 +11,4 @@ class Records(Feature):
         return [state for state, _ in states] != ["caught_up"] and f"the nodes' records differ: {reports}"
 
     def verify(self, after_faults):
-        if not self.site.runs_0_3_0:
-            eventually(Check.STATE, self.disagreement)
+        eventually(Check.STATE, self.disagreement)

@@ -10,8 +10,6 @@
 {{- $values := .Values }}
 {{- if not (hasKey $values "isComplete") }}
 {{- $_ := set $values "isComplete" true }}
-{{- /* With --reuse-values, an earlier chart supplies the defaults. */}}
-{{- $_ := set $values "acme" (default dict $values.acme) }}
 {{- include "piko.checkDomain" . }}
 {{- $hasDomain := not (empty $values.domain) }}
 {{- $endsTLS := and $hasDomain (empty (include "piko.isBehindProxy" .)) }}

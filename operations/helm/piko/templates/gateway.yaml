@@ -52,8 +52,7 @@ spec:
 {{- end }}
 
 {{- define "piko.routeTimeouts" }}
-{{- /* With --reuse-values, an earlier chart's values lack the key. */}}
-{{- $timeout := dig "requestTimeout" "0s" .Values.gateway }}
+{{- $timeout := .Values.gateway.requestTimeout }}
 {{- if and $timeout (not .Values.gateway.gke) }}
       # The server has its own limits; tunnels, downloads and event streams may take any time.
       timeouts:
