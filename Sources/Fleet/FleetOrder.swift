@@ -1,6 +1,7 @@
 // An admin's order for devices. The same JSON object goes from `piko fleet` through a node to each device.
 
 public import PikoJSON
+import PikoText
 
 /// What to do, and to which devices.
 public struct FleetOrder: Equatable, Sendable {
@@ -8,6 +9,10 @@ public struct FleetOrder: Equatable, Sendable {
         /// Serve the listeners in the file, and keep them if they work within the trial.
         case apply(file: String, digest: String, trialSeconds: Int64)
         case diagnose
+        /// Run the signed program, and keep it if it is still connected after the trial.
+        case update(SignedUpdate, trialSeconds: Int64)
+        /// Return to the installed program.
+        case revert
         /// Remove offline devices from the inventory. No device gets this order.
         case forget
 
@@ -15,6 +20,8 @@ public struct FleetOrder: Equatable, Sendable {
             switch self {
             case .apply: "apply"
             case .diagnose: "diagnose"
+            case .update: "update"
+            case .revert: "revert"
             case .forget: "forget"
             }
         }
@@ -35,6 +42,10 @@ public struct FleetOrder: Equatable, Sendable {
         switch json.text("action") {
         case "apply": action = .apply(file: json.text("file"), digest: json.text("config"), trialSeconds: json["trial"]?.integer ?? 30)
         case "diagnose": action = .diagnose
+        case "update":
+            let update = SignedUpdate(text: json.text("text"), signature: Hex.decode(json.text("signature").utf8) ?? [])
+            action = .update(update, trialSeconds: json["trial"]?.integer ?? 30)
+        case "revert": action = .revert
         case "forget": action = .forget
         default: return nil
         }
@@ -45,6 +56,10 @@ public struct FleetOrder: Equatable, Sendable {
         var members = [JSONMember("action", .string(action.name))]
         if case .apply(let file, let digest, let trial) = action {
             members += [JSONMember("config", .string(digest)), JSONMember("file", .string(file)), JSONMember("trial", .integer(trial))]
+        }
+        if case .update(let update, let trial) = action {
+            members += [JSONMember("text", .string(update.text)), JSONMember("signature", .string(Hex.encode(update.signature)))]
+            members.append(JSONMember("trial", .integer(trial)))
         }
         if let id { members.append(JSONMember("id", .string(id))) }
         if !devices.isEmpty { members.append(JSONMember("devices", JSONValue(strings: devices))) }

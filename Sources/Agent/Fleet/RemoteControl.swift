@@ -103,7 +103,7 @@ final class RemoteControl {
         switch FleetOrder(json: order)?.action {
         case .apply(let file, _, let trial): if start(needing: "listeners") { begin(file, trial: .seconds(min(max(trial, 1), 600))) }
         case .diagnose: if start(needing: "diagnose") { diagnose() }
-        case .forget, nil: finish(failure: "this agent does not know the order; update it")
+        case .update, .revert, .forget, nil: finish(failure: "this agent does not know the order; update it")
         }
     }
 
