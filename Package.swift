@@ -123,7 +123,7 @@ let package = Package(
 
         // Pure. Bytes, events and the time go in, values come out.
         library("Wire", ["Base", "Memory", "Text"]),
-        library("Fleet", ["JSON"]),
+        library("Fleet", ["JSON", "Text"]),
         library("Control", ["Base", "Fleet", "JSON", "Memory", "Text"]),
         library("Config", ["Base", "Text"]),
         library("ServerSettings", ["Base", "Config", "JSON", "Memory", "Text"]),

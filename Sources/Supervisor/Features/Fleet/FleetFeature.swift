@@ -162,7 +162,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private func audit(_ order: FleetOrder, reached: [String]) {
         let object: String
         switch order.action {
-        case .diagnose: return
+        case .diagnose, .update, .revert: return
         case .apply(_, let digest, _): object = digest
         case .forget: object = reached.map { NameSearch.ownName($0) }.joined(separator: " ")
         }
