@@ -12,6 +12,7 @@ from typing import Any
 from ._base import Draining, Error, Outage, Refused, log, printable
 from ._channel import cancel, spawn, within
 from ._http import Head
+from ._inbox import Budget
 from ._server import ANSWER_SECONDS, PROXY_PAUSE_SECONDS, Answer, Connector
 from ._service import TCPService
 from ._session import Session
@@ -37,6 +38,7 @@ class Listener:
         self._service = service
         self._fields = [("x-piko-offer", service.offer), ("x-piko-listener", secrets.token_hex(8)), ("x-piko-calls", "1")]
         self._sessions: list[Session] = []
+        self._budget = Budget()
         self._tasks: list[asyncio.Task[None]] = []
         self._wait = FIRST_WAIT
         self._is_returning = False
@@ -86,7 +88,7 @@ class Listener:
         self._sessions = [session for session in self._sessions if not session.task.done()]
         for old in self._sessions:
             old.retire()
-        session = Session(answer.websocket, answer.connection, self._service.serve)
+        session = Session(answer.websocket, answer.connection, self._service.serve, self._budget)
         session.takes_calls = bool(answer.head.get("x-piko-calls"))
         self._sessions.append(session)
         if answer.head.get("x-piko-calls") not in ("", "0"):

@@ -14,11 +14,11 @@ from typing import Any, Callable
 
 from ._base import Error, json_object, log
 from ._channel import PIECE_BYTES, STALL_SECONDS, Channel, Socket, spawn, together
+from ._inbox import FIRST_WINDOW_BYTES, WINDOW_BYTES_MAX, Budget, Inbox
 from ._network import watch_address
 
 HEADER = struct.Struct("!BBHII")
 SYN, ACK, FIN, RST = 1, 2, 4, 8
-WINDOW_BYTES = 256 * 1024
 STREAMS_MAX = 1024
 # Data waits long before this. Only a server that pings and never reads gets there.
 UNSENT_BYTES_MAX = 4 * 1024 * 1024
@@ -46,19 +46,19 @@ class Stream(Channel):
         self._is_writing = False
         self._session = session
         self._number = number
-        self._inbox = bytearray()
-        self._consumed = 0
-        self._credit = WINDOW_BYTES
+        self._inbox = Inbox(session.budget, self._abort)
+        self._credit = FIRST_WINDOW_BYTES
         self._changed = asyncio.Event()
         self._has_finished = False
         self._peer_has_finished = False
         self._is_cut = False
 
-    def take(self, flags: int, data: bytes, credit: int) -> None:
-        """Takes a frame from the server."""
-        self._inbox += data
-        if len(self._inbox) > WINDOW_BYTES:
-            raise Error("the server sent more than a stream's window")
+    def take_data(self, data: bytes) -> None:
+        self._inbox.add(data)
+        self._changed.set()
+
+    def take_header(self, flags: int, credit: int) -> None:
+        """A frame's flags apply after its data."""
         self._credit += credit
         self._peer_has_finished |= bool(flags & FIN)
         self._changed.set()
@@ -84,10 +84,22 @@ class Stream(Channel):
         """Whether the service's bytes wait for room, or its last ones may be on their way."""
         return self._is_writing or self._has_finished
 
+    def end_task(self) -> None:
+        self.close(is_clean=False)
+        # A cancelled task keeps its frames, and they refer to this stream and its last piece.
+        self.task = None
+
     def cut(self) -> None:
         # After both clean ends, a slow service still gets the rest.
         if self._is_cut or (self._has_finished and self._peer_has_finished):
             return
+        self._stop()
+
+    def _abort(self) -> None:
+        self.close(is_clean=False)
+        self._stop()
+
+    def _stop(self) -> None:
         self._is_cut = True
         self._changed.set()
         if self.task:
@@ -106,12 +118,9 @@ class Stream(Channel):
 
     async def _receive(self) -> bytes:
         await self._wait(lambda: self._inbox or self._peer_has_finished)
-        data = bytes(self._inbox[:PIECE_BYTES])
-        del self._inbox[:PIECE_BYTES]
-        self._consumed += len(data)
-        if self._consumed >= WINDOW_BYTES // 4 and not self._peer_has_finished:
-            self._send(Frame.WINDOW, 0, self._consumed)
-            self._consumed = 0
+        data = self._inbox.take_piece()
+        if not self._peer_has_finished and (credit := self._inbox.take_credit()):
+            self._send(Frame.WINDOW, 0, credit)
         return data
 
     async def write(self, data: bytes) -> None:
@@ -130,6 +139,7 @@ class Stream(Channel):
         self._send(Frame.WINDOW, FIN, 0)
 
     def close(self, *, is_clean: bool) -> None:
+        self._inbox.release()
         if self._session.forget(self._number) and not is_clean:
             self._send(Frame.WINDOW, RST, 0)
 
@@ -137,13 +147,14 @@ class Stream(Channel):
 class Session:
     """Runs `serve` for each stream. A stream that `serve` leaves open is reset."""
 
-    def __init__(self, carrier: Channel, connection: Socket, serve: Callable[[Stream], Awaitable[None]]) -> None:
+    def __init__(self, carrier: Channel, connection: Socket, serve: Callable[[Stream], Awaitable[None]], budget: Budget) -> None:
         # Set when the server has asked us to leave, is silent or is gone.
         self.needs_successor = asyncio.Event()
         self.takes_calls = False
         self.has_cut_streams = False
         self.has_lost_bytes = False
         self.sent_bytes = 0
+        self.budget = budget
         self._carrier = carrier
         self._connection = connection
         self._serve = serve
@@ -248,19 +259,28 @@ class Session:
         while len(self._unsent) < UNSENT_BYTES_MAX:
             version, kind, flags, number, length = HEADER.unpack(await self._carrier.read_exactly(HEADER.size))
             self._silence = 0
-            if version != 0 or kind > Frame.GO_AWAY or (kind == Frame.DATA and length > WINDOW_BYTES):
+            if version != 0 or kind > Frame.GO_AWAY or (kind == Frame.DATA and length > WINDOW_BYTES_MAX):
                 raise Error("it sent a malformed frame")
             if kind == Frame.GO_AWAY:
                 self.needs_successor.set()
             elif kind == Frame.PING:
                 self._take_ping(flags, length)
             else:
-                data = await self._carrier.read_exactly(length) if kind == Frame.DATA else b""
                 if flags & SYN:
                     self._accept(number)
+                if kind == Frame.DATA:
+                    await self._read_data(number, length)
                 if stream := self._streams.get(number):
-                    stream.take(flags, data, credit=length if kind == Frame.WINDOW else 0)
+                    stream.take_header(flags, credit=length if kind == Frame.WINDOW else 0)
         raise Error("it does not read")
+
+    async def _read_data(self, number: int, length: int) -> None:
+        while length:
+            data = await self._carrier.read_some(min(length, PIECE_BYTES))
+            length -= len(data)
+            await self.budget.wait_for_room()
+            if stream := self._streams.get(number):
+                stream.take_data(data)
 
     def _take_ping(self, flags: int, value: int) -> None:
         if flags & SYN:
@@ -279,7 +299,7 @@ class Session:
         stream = self._streams[number] = Stream(self, number)
         self.send(Frame.WINDOW, ACK, number, 0)
         stream.task = spawn(self._carry(stream))
-        stream.task.add_done_callback(lambda _: stream.close(is_clean=False))
+        stream.task.add_done_callback(lambda _: stream.end_task())
 
     async def _carry(self, stream: Stream) -> None:
         try:
