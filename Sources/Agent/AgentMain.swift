@@ -67,7 +67,11 @@ package enum AgentMain {
         case .agentReplay:
             try InspectorCommand(invocation).replay()
         case .agentReload:
-            show(try ReloadCommand.run(process: invocation.arguments[0], environment: ProgramEnvironment.variables))
+            show(try ControlCommand.run(.reload, process: invocation.arguments[0]))
+        case .agentUpgrade:
+            show(try ControlCommand.run(.upgrade, process: invocation.arguments[0]))
+        case .agentStop:
+            show(try ControlCommand.run(.stop, process: invocation.arguments[0]))
         case .agentPassword:
             try PasswordCommand.run(user: invocation.arguments[0])
         case .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP:
@@ -91,7 +95,7 @@ package enum AgentMain {
     }
 
     private static func withLogin(_ invocation: Invocation) throws(ProgramError) -> Invocation {
-        if [.login, .logout, .status, .agentReload].contains(invocation.command) { return invocation }
+        if [.login, .logout, .status, .agentReload, .agentUpgrade, .agentStop].contains(invocation.command) { return invocation }
         var invocation = invocation
         do throws(ConfigError) {
             if invocation.command == .connect { invocation = try ConnectCommand.forward(invocation) }

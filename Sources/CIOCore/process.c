@@ -221,11 +221,10 @@ int cio_signal_open(const int *signals, uint32_t count) {
 int cio_signal_read(int descriptor) {
     pid_t sender;
     bool from_kernel;
-    int value;
-    return cio_signal_read_from(descriptor, &sender, &from_kernel, &value);
+    return cio_signal_read_from(descriptor, &sender, &from_kernel);
 }
 
-int cio_signal_read_from(int descriptor, pid_t *sender, bool *from_kernel, int *value) {
+int cio_signal_read_from(int descriptor, pid_t *sender, bool *from_kernel) {
     struct signalfd_siginfo information;
     ssize_t length;
     do length = read(descriptor, &information, sizeof information);
@@ -234,14 +233,7 @@ int cio_signal_read_from(int descriptor, pid_t *sender, bool *from_kernel, int *
     if (length != (ssize_t)sizeof information) return 0;
     *from_kernel = information.ssi_code == SI_KERNEL;
     *sender = *from_kernel ? 0 : (pid_t)information.ssi_pid;
-    *value = information.ssi_code == SI_QUEUE ? information.ssi_int : 0;
     return (int)information.ssi_signo;
-}
-
-int cio_signal_queue(pid_t pid, int signal, int value) {
-    union sigval sent = {.sival_ptr = NULL};
-    sent.sival_int = value;
-    return sigqueue(pid, signal, sent) == 0 ? 0 : -errno;
 }
 
 bool cio_process_has_terminal(void) {

@@ -50,7 +50,7 @@ enum CLIMain {
             case .serverRun:
                 text = try become("piko-supervisor", words: invocation.words)
             case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP,
-                .agentRequests, .agentReplay, .agentPassword, .agentReload, .login, .logout, .status, .connect,
+                .agentRequests, .agentReplay, .agentPassword, .agentReload, .agentUpgrade, .agentStop, .login, .logout, .status, .connect,
                 .serviceInstall, .serviceList, .serviceRemove, .serviceRun:
                 text = try become("piko-agent", words: invocation.path.dropFirst() + invocation.words)
             case .kubernetes:

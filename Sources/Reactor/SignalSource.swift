@@ -16,8 +16,6 @@ public final class SignalSource {
     /// Looks again at a SIGHUP of the shell.
     private var doubt: CallbackTimer?
     private var doubtful = TerminalHangup.Sender.kernel
-    /// While the handler runs: the value that came with its signal (sigqueue(3)), or 0.
-    package private(set) var value: Int32 = 0
 
     /// Blocks the signals in this thread (and those started later) and starts to listen. They stay blocked after `close`.
     public init(_ loop: Loop, signals: [Int32], handler: @escaping (Int32) -> Void) throws(SystemError) {
@@ -38,9 +36,8 @@ public final class SignalSource {
         while source != nil {
             var sender: pid_t = 0
             var isFromKernel = false
-            let signal = unsafe cio_signal_read_from(descriptor.raw, &sender, &isFromKernel, &value)
+            let signal = unsafe cio_signal_read_from(descriptor.raw, &sender, &isFromKernel)
             if signal <= 0 { return }
-            defer { value = 0 }
             if signal == SIGHUP, doubt != nil {
                 hungUp(by: isFromKernel ? .kernel : .process(sender))
             } else {

@@ -9,7 +9,11 @@ import Testing
 
     @Test(arguments: [("3000", true), ("3001", false)])
     func unitOfAnEarlierReleaseIsTheSameShare(port: String, isSame: Bool) {
-        let unit = "ExecStart=:/usr/bin/piko http web \(port)\nExecReload=/usr/bin/piko agent reload ${MAINPID}\n"
+        let unit = """
+            ExecStart=:/usr/bin/piko http web \(port)
+            ExecReload=/usr/bin/piko agent reload ${MAINPID}
+            ExecStop=-/usr/bin/piko agent stop ${MAINPID}
+            """
         #expect(ShareUnit.isSameShare(Self.former, unit) == isSame)
     }
 }

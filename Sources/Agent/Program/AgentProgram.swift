@@ -21,6 +21,7 @@ final class AgentProgram {
     private let serviceSettings: ServiceSettings
     private let registry = MetricsRegistry()
     private let metrics: MetricsPort
+    private let control: ControlSocket
     private let listeners: ListenerSet
     private let fleet: FleetAgent
     /// The configuration with the device's name and the listeners from the server.
@@ -85,6 +86,7 @@ final class AgentProgram {
         // Before the first log line, because a script may answer that with a signal. The handler runs only once the loop does.
         weak var program: AgentProgram?
         try context.watchSignals([SIGTERM, SIGINT, SIGHUP, SIGUSR2]) { program?.signalled($0) }
+        control = ControlSocket(context)
         for error in reading.configuration.tolerated {
             context.logger.error(.main, "a setting is wrong, and will be refused at the next reload") {
                 $0.field("key", error.key)
@@ -149,6 +151,8 @@ final class AgentProgram {
         revertTimer = CallbackTimer(context.loop) { [unowned self] in self.revert() }
         keepTimer = CallbackTimer(context.loop) { [unowned self] in self.keepCopy(isFirst: false) }
         statusTimer = CallbackTimer(context.loop) { [unowned self] in self.services.status(self.status) }
+        control.isIdle = { [unowned self] in self.machine.isRunning && self.predecessor == nil }
+        control.perform = { [unowned self] in self.signalled($0) }
         listeners.changed = { [unowned self] in self.listenersChanged() }
         fleet.control?.apply = { [unowned self] in self.servePushedListeners() }
         fleet.control?.watches = { [unowned self] in self.listeners.watches }
@@ -296,7 +300,6 @@ final class AgentProgram {
     private func signalled(_ number: Int32) {
         switch number {
         case SIGHUP:
-            if let request = context.reloadRequest { reloads.add(request) }
             if logsToTerminal && !ProgramEnvironment.isTerminal(2) {
                 // The terminal is gone, and with it whoever ran the agent in it.
                 send(.terminate)
@@ -322,6 +325,7 @@ final class AgentProgram {
             handOver(isReloadWanted: isReloadWanted)
         case .drain:
             services.stopping(status: "draining")
+            control.stopping()
             for successor in successors where event == .terminate && !isReplaced { successor.giveUp() }
             drain(config.gracePeriod)
         case .end(let code, let cutting):
@@ -331,15 +335,12 @@ final class AgentProgram {
                 $0.field("reason", refusal == .ending ? "the process is ending" : "an upgrade is under way")
             }
         }
-        guard !machine.isServing else { return }
-        for request in reloads.takeRequests() { request.answer(.ending) }
     }
 
     // MARK: Reload
 
     private func reload() {
         services.reloading()
-        reloads.began()
         do throws(ConfigError) {
             try goOver(to: try source.read(), isRevert: false)
         } catch {
@@ -364,7 +365,7 @@ final class AgentProgram {
         context.logger.error(.main, "reload failed, nothing changed") { $0.field("err", reason) }
         reloads.failed(reason)
         services.ready(status: status)
-        reloads.answer()
+        control.finish(.reload, with: reloads.answer)
         send(.reloadDone)
     }
 
@@ -405,7 +406,7 @@ final class AgentProgram {
         proveIfConnected()
         scheduleRevert()
         services.ready(status: status)
-        if !isRevert { reloads.answer() }
+        if !isRevert { control.finish(.reload, with: reloads.answer) }
         send(.reloadDone)
     }
 
@@ -480,6 +481,10 @@ final class AgentProgram {
     private var overlap: CallbackTimer?
 
     private func startSuccessor() {
+        guard System.processIdentifier != 1 else {
+            upgradeFailed("this is process 1, so the container would end with it; start a container with the new image instead")
+            return
+        }
         guard screen == nil || !logsToTerminal else {
             upgradeFailed("the new process would leave this terminal, and Ctrl+C could not stop it; restart the share instead")
             return
@@ -528,6 +533,7 @@ final class AgentProgram {
     private func upgradeFailed(_ reason: String) {
         context.logger.error(.main, "upgrade failed, nothing changed") { $0.field("err", reason) }
         services.status("\(status); the last upgrade failed: \(reason)")
+        control.finish(.upgrade, with: .failed("the upgrade failed, and the agent keeps running: \(reason)"))
         send(.successorFailed)
     }
 
@@ -539,9 +545,8 @@ final class AgentProgram {
         metrics.release()
         observers.close()
         successor.takeOver()
-        let requests = reloads.takeRequests()
-        for request in requests { request.forward(to: successor.pid) }
-        if isReloadWanted, requests.isEmpty { successor.reload() }
+        control.handedOver(to: successor.pid)
+        if isReloadWanted { successor.reload() }
         overlap = CallbackTimer(context.loop) { [unowned self] in self.drain(self.config.drainTimeout, replacedBy: successor) }
         overlap?.schedule(after: ListenerSet.overlap)
     }

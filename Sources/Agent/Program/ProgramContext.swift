@@ -84,9 +84,6 @@ final class ProgramContext {
         }
     }
 
-    /// Set while the handler runs for a SIGHUP whose sender waits for a verdict.
-    var reloadRequest: ReloadSignal? { signals.flatMap { ReloadSignal(value: $0.value) } }
-
     private static func name(_ signal: Int32) -> String {
         switch signal {
         case SIGTERM: "terminated"

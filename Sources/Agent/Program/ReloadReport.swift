@@ -1,6 +1,4 @@
-// How the agent's reloads have ended: for the status, and for the commands that wait for a verdict.
-
-internal import PikoReactor
+// How the agent's reloads have ended: for the status, and for the commands that wait for an answer.
 
 /// Outlasts reconnects. Only a later reload changes it.
 struct ReloadReport {
@@ -8,13 +6,6 @@ struct ReloadReport {
     private var failure: String?
     /// Settings whose values differ from those at the start, and take effect only with a restart.
     private var restartKeys: [String] = []
-    /// Requests that came after the file was last read.
-    private var waiting: [ReloadSignal] = []
-    /// Requests that the current reload answers.
-    private var current: [ReloadSignal] = []
-
-    /// Further requests still cause a reload, but get no answer.
-    private static let waitingMax = 64
 
     /// What follows the other parts of the status. The failure comes last, because it may be long.
     var statusSuffix: String {
@@ -24,14 +15,11 @@ struct ReloadReport {
         return text
     }
 
-    mutating func add(_ request: ReloadSignal) {
-        if waiting.count < Self.waitingMax { waiting.append(request) }
-    }
-
-    /// The file is about to be read.
-    mutating func began() {
-        current += waiting
-        waiting = []
+    /// The result of the last reload.
+    var answer: ControlAnswer {
+        if let failure { return .failed("the agent refused its configuration, and keeps the previous one: \(failure)") }
+        if restartKeys.isEmpty { return .ok("The agent has reloaded its configuration.") }
+        return .ok("The agent has reloaded, but a restart is needed for \(restartKeys.joined(separator: ", ")).")
     }
 
     mutating func failed(_ reason: String) {
@@ -42,19 +30,5 @@ struct ReloadReport {
     mutating func applied(restartKeys: [String], isRevert: Bool) {
         if !isRevert { failure = nil }
         self.restartKeys = restartKeys
-    }
-
-    /// Call it after the status has been sent, so that an asker finds the new one.
-    mutating func answer() {
-        let verdict: ReloadSignal.Verdict = failure != nil ? .refused : restartKeys.isEmpty ? .applied : .needsRestart
-        for request in current { request.answer(verdict) }
-        current = []
-    }
-
-    /// Returns the requests that this process will not answer.
-    mutating func takeRequests() -> [ReloadSignal] {
-        began()
-        defer { current = [] }
-        return current
     }
 }

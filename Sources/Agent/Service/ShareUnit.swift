@@ -14,10 +14,13 @@ struct ShareUnit {
     static let loginKey = "X-PikoLogin"
 
     private static let reloadKey = "ExecReload="
+    private static let stopKey = "ExecStop="
 
-    /// Whether two units run the same share. Up to version 0.10.0, units had another command for a reload.
+    /// Whether two units run the same share. A stored unit may have other commands for a reload and a stop, or none.
     static func isSameShare(_ one: String, _ other: String) -> Bool {
-        func lines(_ text: String) -> [Substring] { text.split(separator: "\n").filter { !$0.hasPrefix(reloadKey) } }
+        func lines(_ text: String) -> [Substring] {
+            text.split(separator: "\n").filter { !$0.hasPrefix(reloadKey) && !$0.hasPrefix(stopKey) }
+        }
         return lines(one) == lines(other)
     }
 
@@ -105,6 +108,7 @@ struct ShareUnit {
             WorkingDirectory=\(Self.escaping("%", in: folder, with: "%"))/
             ExecStart=\(start)
             \(Self.reloadKey)\(Self.word(program)) agent reload ${MAINPID}
+            \(Self.stopKey)\(Self.word("-" + program)) agent stop ${MAINPID}
             EnvironmentFile=\(share.environmentFile)
             \(Self.loginKey)=\(loginVariables.map(Self.word).joined(separator: " "))
             Environment=\(ShareReport.fileVariable)=\(share.reportFile)

@@ -423,10 +423,8 @@ int cio_signal_open(const int *signals, uint32_t count);
 /* The next pending signal's number from a signalfd, 0 when there is none. */
 int cio_signal_read(int descriptor);
 /* The same, and where it came from: `*sender` gets the pid that sent it, 0 when the kernel did or the sender is out of sight;
- * `*from_kernel` says which. `*value` gets what cio_signal_queue sent along, or 0. */
-int cio_signal_read_from(int descriptor, pid_t *sender, bool *from_kernel, int *value);
-/* Sends a signal with a value (sigqueue(3)): 0 or -errno. */
-int cio_signal_queue(pid_t pid, int signal, int value);
+ * `*from_kernel` says which. */
+int cio_signal_read_from(int descriptor, pid_t *sender, bool *from_kernel);
 /* Whether this process ignores SIGHUP, as those started by nohup do. Programs that it starts inherit that. */
 bool cio_signal_ignores_hangup(void);
 /* Whether this process has a controlling terminal. */

@@ -89,6 +89,8 @@ public enum Command: Equatable, Sendable {
     /// `piko agent password USER`
     case agentPassword
     case agentReload
+    case agentUpgrade
+    case agentStop
     /// `piko agent diagnose`
     case agentDiagnose
     /// `piko agent diagnose http ENDPOINT ADDR`

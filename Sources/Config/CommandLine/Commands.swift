@@ -58,7 +58,11 @@ public enum Commands {
             Exposes local services through a server. The agent registers endpoints at the server and forwards their traffic to the \
             services. It only makes outbound connections, and reconnects automatically. To share one service, use piko http or piko tcp.
             """,
-        subcommands: [agentStart] + longForms + [agentCheck, agentReload, agentDiagnose, agentRequests, agentReplay, agentPassword])
+        subcommands: [agentStart] + longForms + agentTools)
+
+    private static let agentTools: [CommandSpec] = [
+        agentCheck, agentReload, agentUpgrade, agentStop, agentDiagnose, agentRequests, agentReplay, agentPassword,
+    ]
 
     /// `piko http` and its siblings do the same jobs, so the short help only names these.
     private static let longForms = [agentHTTP, agentTCP, agentTLS, agentUDP].map { $0.listed(under: .rare) }
@@ -83,11 +87,31 @@ public enum Commands {
         name: "reload", summary: "Reload a running agent, and wait for the result.",
         details: """
             Tells an agent to read its configuration file again, as SIGHUP does. If the agent refuses the file, it keeps its previous \
-            configuration, and the exit status is 1. If it does not answer within 10 s, the command says so and exits with 0. \
-            systemctl reload runs this command.
+            configuration, and the exit status is 1. So it is if the agent does not answer within 80 s. systemctl reload runs this \
+            command.
             """,
-        command: .agentReload, arguments: [ArgumentSpec(name: "PID", help: "The agent's process ID.")],
+        command: .agentReload, arguments: [agentProcess],
         examples: [ExampleSpec("piko agent reload 4711", "Reload the agent with this process ID:")])
+
+    private static let agentUpgrade = CommandSpec(
+        name: "upgrade", summary: "Move a running agent to the installed program.",
+        details: """
+            Tells an agent to hand over to a new process, as SIGUSR2 does, and prints the new process ID. No request is lost. If the \
+            new process fails, the old one continues, and the exit status is 1. So it is if the agent does not answer within 80 s.
+            """,
+        command: .agentUpgrade, arguments: [agentProcess],
+        examples: [ExampleSpec("piko agent upgrade 4711", "Upgrade the agent with this process ID:")])
+
+    private static let agentStop = CommandSpec(
+        name: "stop", summary: "Stop a running agent, and wait for its end.",
+        details: """
+            Tells an agent to finish its requests and exit, as SIGTERM does. The exit status is 0 once the process has ended, and 1 \
+            if it does not answer within 10 s. For a service, use systemctl stop, which runs this command.
+            """,
+        command: .agentStop, arguments: [agentProcess],
+        examples: [ExampleSpec("piko agent stop 4711", "Stop the agent with this process ID:")])
+
+    private static let agentProcess = ArgumentSpec(name: "PID", help: "The agent's process ID.")
 
     package static let endpointArguments = [
         ArgumentSpec(name: "ENDPOINT", help: "The endpoint's name at the server."),
