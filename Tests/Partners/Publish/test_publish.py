@@ -32,6 +32,7 @@ def originals(tmp_path_factory):
         shell(f"""mkdir {architecture}; cd {architecture}
             git -C {ROOT} rev-parse HEAD >README.txt
             echo {architecture} >piko-agent-{VERSION}-linux-{architecture}
+            (echo piko-agent-update 1 URL; sha256sum piko-agent-*-linux-*) >update
             helm package {ROOT}/operations/helm/piko{{,-agent}}
             buildah="buildah --root {folder}/images --runroot {folder}/run --storage-driver vfs"
             container=$($buildah from scratch)
@@ -90,8 +91,10 @@ def test_a_failed_run_can_be_repeated_and_a_good_one_cannot(publish, tmp_path):
     assert done.returncode == 0, done.stderr
     assert (release / "is-draft").read_text() == "false\n"
     assert f"## {VERSION}\n{(release / 'notes').read_text()}## " in (ROOT / "CHANGELOG.md").read_text()
-    # Three files for each architecture, and two charts.
-    assert len(shell("sha256sum --check SHA256SUMS", release / "files").splitlines()) == 8
+    # Three files for each architecture, two charts and the update text.
+    assert len(shell("sha256sum --check SHA256SUMS", release / "files").splitlines()) == 9
+    assert shell("head -n 1 update; sed 1d update | sha256sum --check", release / "files").splitlines() == [
+        "piko-agent-update 1 URL", *(f"piko-agent-{VERSION}-linux-{architecture}: OK" for architecture in ARCHITECTURES)]
     images = fetch(f"manifests/{VERSION}")["manifests"]
     assert sorted(image["platform"]["architecture"] for image in images) == ARCHITECTURES
     assert all(fetch(f"manifests/{image['digest']}", "v2")["layers"] for image in images)

@@ -156,6 +156,9 @@ def check_files(release: Release) -> None:
     listed = {line.split()[1] for line in (release.folder / "SHA256SUMS").read_text().splitlines()}
     present = {path.name for path in release.folder.iterdir()} - {"SHA256SUMS"}
     expect(listed == present, f"SHA256SUMS matches all {len(present)} files", " ".join(sorted(listed ^ present)))
+    heading, program = (release.folder / "update").read_text().splitlines()
+    expect(re.fullmatch(r"piko-agent-update \d+ URL", heading) is not None, "the update text lacks only its URL", heading)
+    expect(program in (release.folder / "SHA256SUMS").read_text().splitlines(), "and has the static agent's digest", program)
 
 
 def check_charts(release: Release) -> None:
