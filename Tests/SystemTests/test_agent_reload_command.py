@@ -68,7 +68,7 @@ def test_the_new_process_answers_a_request_that_came_during_an_upgrade(node, age
         agent.signal(signal.SIGUSR2)
         agent.wait_log("^upgrading$")
         asker = subprocess.Popen([BIN / "piko-agent", "agent", "reload", str(agent.pid)], stdout=subprocess.PIPE, text=True)
-        agent.wait_log("received signal", signal="hangup")
+        agent.wait_log("received request", request="reload")
     finally:
         for pid in workers:
             kill(pid, signal.SIGCONT)
@@ -134,5 +134,5 @@ def test_only_root_may_ask_the_agent_of_another_user(program):
     agent.wait_log("^started$")
     stranger = subprocess.run([BIN / "piko-agent", "agent", "reload", str(agent.pid)], user=NOBODY - 1, capture_output=True, text=True)
     assert (stranger.returncode, "belongs to another user" in stranger.stderr) == (1, True)
-    assert not agent.logged("received signal")
+    assert not agent.logged("received request")
     assert "has reloaded" in reload(agent.pid).stdout

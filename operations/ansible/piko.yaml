@@ -11,7 +11,7 @@
     cluster_maps: [piko_server_rules, piko_server_settings, piko_server_tenants, piko_server_users]
     known_maps: "{{ cluster_maps + ['piko_agent_settings'] }}"
     # Reading one of these may run a lookup, which works only for its own host.
-    other_known: [piko_agent_token, piko_agent_enrolment_token, piko_agent_fleet, piko_agent_listeners,
+    other_known: [piko_agent_token, piko_agent_enrolment_token, piko_agent_fleet, piko_agent_listeners, piko_agent_update_keys,
                   piko_server_address, piko_server_flags, piko_server_invites]
     servers: "{{ groups.piko_servers | default([]) }}"
   tasks:
