@@ -15,7 +15,7 @@ import pytest
 
 import abilities
 from agent_life import Notifications, agent_file, listeners  # noqa: F401
-from peer import agents
+from peer import agent as agents
 from peer.http1 import wait_until
 from programs import BIN, SLOW, is_alive
 from support.domain import piko
