@@ -139,8 +139,6 @@ def read(path, text, strict=True):
         heading = re.match(r"#{1,6} (.*)$", line)
         if heading:
             document.anchors.add(anchor_of(heading[1], document.anchors))
-        for target in re.findall(r'<a (?:id|name)="([^"]+)"', line):
-            document.anchors.add(target)
         prose[number - 1] = re.sub(r"`[^`]*`", "", line)
         for name in re.findall(r"`([A-Za-z0-9_./-]+\.md)(?:#[\w-]+)?`", line):
             document.names.append((number, name))
