@@ -87,12 +87,11 @@ class Steps:
         yield from judge.lost_visits(model, before, answers, named | self.agents.offline)
         yield from judge.missing_visits(model, answers, [owner for owner in model.living() if owner not in self.agents.offline])
         yield from judge.wrong_streams(model, self.visitors.held(has_closed=False), self.visitors.held(has_closed=True), named)
-        if self.site.has_rule_commands:
-            # A URL can't express the headers of the other probes.
-            plain = [probe for probe in probes if not probe.is_steered]
-            explanations = {place: self.site.explain(node, place) for place in {probe.place for probe in plain}}
-            for probe in plain:
-                yield from judge.wrong_explanation(probe, answers.get(probe), explanations[probe.place])
+        # A URL can't express the headers of the other probes.
+        plain = [probe for probe in probes if not probe.is_steered]
+        explanations = {place: self.site.explain(node, place) for place in {probe.place for probe in plain}}
+        for probe in plain:
+            yield from judge.wrong_explanation(probe, answers.get(probe), explanations[probe.place])
         for listener in self.agents.listeners:
             if listener.is_connected and (listener.credential.is_revoked or not self.agents.is_permitted(listener)):
                 yield Violation(5, "a tunnel stays open", f"{listener.endpoint} of {listener.owner} {listener.claim}")
@@ -233,7 +232,7 @@ class Steps:
 
     @step(who=ANYONE)
     def lose_laptop_or_device(self, who: int) -> None:
-        if self.site.has_rule_commands and (owner := self.pick(who, Kind.USER, Kind.FLEET)):
+        if owner := self.pick(who, Kind.USER, Kind.FLEET):
             (self.changes.reset if owner.kind is Kind.USER else self.changes.revoke_device)(self.node, owner)
 
     # Hosts and ports
@@ -399,7 +398,7 @@ class Steps:
 
     @step(who=ANYONE)
     def revoke_device_of_two_owners(self, who: int) -> None:
-        if self.site.has_rule_commands and (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant):
+        if (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant):
             self.changes.hand_over_and_revoke_device(self.node, tenant)
 
     def can_claim(self, owner: Owner) -> bool:
@@ -430,16 +429,14 @@ class Steps:
 
     @step(pattern=PATTERNS, guard=GUARDS, removes_oldest=EITHER)
     def add_guard(self, pattern: str, guard: Effect, removes_oldest: bool) -> None:
-        if self.site.has_rule_commands:
-            self.changes.add_guard(self.node, pattern, guard)
-            self.check()
-            if removes_oldest and self.model.guards:
-                self.changes.remove_guards(self.node, self.model.guards[0].pattern)
+        self.changes.add_guard(self.node, pattern, guard)
+        self.check()
+        if removes_oldest and self.model.guards:
+            self.changes.remove_guards(self.node, self.model.guards[0].pattern)
 
     @step()
     def rehearse(self) -> None:
-        if self.site.has_rule_commands:
-            self.changes.expect(self.site.apply(self.node, {"endpoints": [], "proxy": {"routes": []}}, "--dry-run"))
+        self.changes.expect(self.site.apply(self.node, {"endpoints": [], "proxy": {"routes": []}}, "--dry-run"))
 
     # Shares
 
@@ -537,9 +534,9 @@ class ThreeNodes(Steps):
     def restrict(self, node: Member, owner: Owner, how: str) -> None:
         if how == "keys" and owner.tenant:
             self.changes.replace_keys(node, owner)
-        elif how == "keys" and self.site.has_rule_commands:
+        elif how == "keys":
             self.changes.reset(node, owner)
-        elif how == "rule" and self.site.has_rule_commands:
+        elif how == "rule":
             self.changes.add_guard(node, owner.full_name(owner.endpoints[0]), Effect.TOKEN)
         elif how == "private":
             self.changes.set(node, owner, {"public": False} if owner.tenant else {"reach": []})
@@ -702,14 +699,13 @@ class ThreeNodes(Steps):
     @step(pattern=PATTERNS)
     def add_to_contested_guard(self, pattern: str) -> None:
         here, there = self.two_nodes()
-        if self.site.has_rule_commands:
-            self.visitors.hang_up()
-            with self.site.partition():
-                self.changes.add_guard(here, pattern, Effect.OFFICE_ONLY)
-                self.watch.allow(guards=[guard for guard in self.model.guards if guard.pattern != pattern])
-                self.site.command(there, "rules", "add", pattern, "--allow-ip", OFFICE, "--allow-ip", STREET)
-            self.check()
+        self.visitors.hang_up()
+        with self.site.partition():
             self.changes.add_guard(here, pattern, Effect.OFFICE_ONLY)
+            self.watch.allow(guards=[guard for guard in self.model.guards if guard.pattern != pattern])
+            self.site.command(there, "rules", "add", pattern, "--allow-ip", OFFICE, "--allow-ip", STREET)
+        self.check()
+        self.changes.add_guard(here, pattern, Effect.OFFICE_ONLY)
 
     @step(who=ANYONE)
     def put_back_contested_tenant(self, who: int) -> None:

@@ -49,8 +49,6 @@ class Site:
             self.cluster.join()
         self.write_config({})
         self.key = new_key(self.nodes[0].control[1])
-        # Version 0.4.0 lacks some commands. It shows that this test can find violations.
-        self.has_rule_commands = bool(self.ask(self.nodes[0], "GET", "rules"))
         host = "this-node" if node_count > 1 else self.nodes[0].host
         self.port_entries = [{"bind_addr": f"{host}:{port}", "route": "agents"} for port in self.ports]
         proxy = {"ports": self.port_entries, "reconnect_wait": "0s", "access_log": {"disable": True}}

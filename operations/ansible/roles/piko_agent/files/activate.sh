@@ -17,8 +17,6 @@ start() {
 reload() {
     accepted=true
     systemctl reload piko-agent || accepted=false
-    # Up to version 0.10.0, that command does not wait for the agent.
-    sleep 1
     status=$(show StatusText)
     case $accepted:$status in
         false:* | *'the last reload failed'*) echo "$status"; return 1 ;;
