@@ -40,6 +40,10 @@ public struct TokenPermission: Equatable, Sendable {
     public var claims = ClaimPermission()
     /// Whether it may give orders to devices, at the admin port.
     public var managesFleet = false
+    /// Whether it is a user's, so that the user's record has set what it permits.
+    public var isInvite = false
+    /// What a user's client may reach besides `endpoints`.
+    public var tenantReach = TenantReach()
 
     public init(expiry: UInt64?, endpoints: EndpointPermission, tenant: [UInt8] = []) {
         self.expiry = expiry

@@ -191,7 +191,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .workerFailed: "the server's worker that had the request crashed or froze"
         case .descriptorLimit: "the server is out of file descriptors"
         case .misdirected: "no route leads from this host, path or port to an endpoint"
-        case .wrongKind: "the endpoint is for TCP or TLS, not for HTTP"
+        case .wrongKind: "a TCP stream where the rules allow only HTTP, or HTTP to a TCP or TLS endpoint"
         case .claimRefused: "the agent may not claim this host or port"
         case .loginRequired: "the visitor has not logged in"
         case .loginDenied: "the rules don't admit the visitor who has logged in"

@@ -78,6 +78,7 @@ package struct OwnerFields: Document {
 package struct WayVerdict: Document {
     package var guards: [RuleDocument] = []
     package var needsToken = false
+    package var acceptsUsers = false
     package var refusal: String?
     package var summary = ""
 
@@ -94,9 +95,10 @@ package struct WayVerdict: Document {
         self = way.closure.map { WayVerdict(refusal: $0.rawValue) } ?? WayVerdict()
         guards = way.guards.entries.map { RuleDocument($0.rule, from: $0.source, tenant: $0.tenant) }
         needsToken = way.guards.needsToken
+        acceptsUsers = way.guards.acceptsUsers
         guard refusal == nil else { return }
-        var demands = guards.flatMap(\.demands).filter { $0 != RuleDocument.token }
-        if needsToken { demands.append(RuleDocument.token) }
+        var demands = guards.flatMap(\.demands).filter { $0 != RuleDocument.token && $0 != RuleDocument.tokenOrUser }
+        if needsToken { demands.append(acceptsUsers ? RuleDocument.tokenOrUser : RuleDocument.token) }
         if way.guards.needsCertificate { demands.append("a client certificate") }
         summary = demands.isEmpty ? Self.openSummary : "A visitor needs \(demands.joined(separator: ", and "))."
     }
@@ -110,6 +112,7 @@ package struct WayVerdict: Document {
     package mutating func map(_ fields: inout Fields) {
         fields.map("guards", &guards, "A visitor must pass all of them. An agent may have more of its own.")
         fields.map("needs_token", &needsToken)
+        fields.map("token_or_user", &acceptsUsers, "Whether a user's login counts as that token.")
         fields.map("refusal", &refusal, "Why nobody has access.")
         fields.map("summary", &summary, "Who has access, in words.")
     }

@@ -7,6 +7,8 @@ package struct UserChange: RequestDocument, Equatable, Sendable {
     package var hosts: [String]?
     package var ports: [String]?
     package var reach: [String]?
+    /// Empty removes it.
+    package var email: String?
     package var endpointsMax: Int?
     /// In these three, 0 removes the limit.
     package var streamsMax: Int?
@@ -50,7 +52,13 @@ package struct UserChange: RequestDocument, Equatable, Sendable {
             """)
         fields.optional(
             "reach", &reach, flag: "reach ENDPOINT",
-            "Other people's private endpoints that the user may connect to, but not serve. A name may end with *.")
+            """
+            Other people's private endpoints that the user may connect to, but not serve. A name may end with *. Write TENANT/NAME \
+            for a tenant's, and */NAME for every tenant's.
+            """)
+        fields.optional(
+            "email", &email, flag: "email ADDRESS",
+            "The address with which the user logs in at the first provider, for rules with token_or_user. Empty means none.")
         fields.optional(
             "max_endpoints", &endpointsMax, limits: .range(Self.endpointLimits), flag: "max-endpoints NUMBER",
             "How many endpoints it may serve at once on each node.")

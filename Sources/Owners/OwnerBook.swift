@@ -15,6 +15,13 @@ public struct OwnerBook {
         public var users: Set<UInt64> = []
         public var fleets: Set<String> = []
         public var revocations: Set<Revocation> = []
+        public var endedSessions: [EndedSessions] = []
+    }
+
+    /// The sessions of an email address that began until that second.
+    public struct EndedSessions: Equatable {
+        public let email: String
+        public let until: UInt64
     }
 
     public struct Ending: Equatable {
@@ -44,6 +51,11 @@ public struct OwnerBook {
     private var reachGrants: [UInt64: Set<RecordKey>] = [:]
     /// The users that were blocked after the last batch. Others' reach to them is withheld.
     private var wereBlocked: Set<UInt64> = []
+    /// Both sides of a partition may have given out one address.
+    private var byEmail: [String: Set<UInt64>] = [:]
+    public private(set) var endedSessions: [RecordKey: EndedSessions] = [:]
+    /// For each user, the records of its reach to tenants that have ended.
+    private var lapsedGrants: [UInt64: [RecordKey]] = [:]
     /// For each fleet, its enrolment tokens.
     private var enrolments: [String: Set<String>] = [:]
 
@@ -56,6 +68,14 @@ public struct OwnerBook {
     public func userName(ofEndpoint endpoint: String) -> String? {
         OwnerName.firstWord(of: endpoint).flatMap { byName[$0] == nil ? nil : $0 }
     }
+
+    /// Another user who has the address.
+    public func holder(ofEmail address: String, besides user: User) -> User? {
+        byEmail[address]?.filter { $0 != user.id }.min().flatMap { users[$0] }
+    }
+
+    /// Whether `leftovers` may find something.
+    public func mayHaveLeftovers(_ id: UInt64) -> Bool { ended.contains(id) || lapsedGrants[id] != nil }
 
     func hasHadFleet(_ word: String) -> Bool { enrolments[word]?.isEmpty == false }
 
@@ -88,6 +108,9 @@ public struct OwnerBook {
             let isGrantedTwice = names.grantee(of: name)?.user.map { $0 != user.name } ?? false
             return "\(name.phrase) \(isGrantedTwice ? "is also granted to" : "belongs to") \(rival); take it from one of them"
         }
+        if let other = holder(ofEmail: user.email, besides: user) {
+            return "\(other.name) also has the address \(user.email), so its login counts for neither; take it from one of them"
+        }
         return user.reach.first { isMisdirected($0, of: user) }.map { "its reach to \"\($0)\" was meant for a blocked user; remove it" }
     }
 
@@ -110,13 +133,24 @@ public struct OwnerBook {
     /// Ends every user of the name. Others lose their reach to it, which would otherwise cover a later user's endpoints.
     public func ending(_ name: String, at time: UInt64) -> [RecordChange] {
         var changes = users(named: name).map { OwnerRecords.end($0, at: max(time, (endings[name]?.time ?? 0) + 1)) }
-        changes += users(named: name).flatMap { remains(of: $0.id) }
+        changes += users(named: name).flatMap { remains(of: $0.id) + endingSessions(of: $0, at: time) }
         if changes.isEmpty || fleets.contains(name) { return changes }
         for user in usersWithReach.compactMap({ users[$0] }) {
             let lost = user.reach.filter { Self.word(ofReach: $0) == name && !coversOthers($0) }
             changes += lost.map { .restrict(UserFact.grant(.reach, $0).key(of: user.id), nil) }
         }
         return changes
+    }
+
+    /// Ends the sessions of the user's email address. `time`: in milliseconds since 1970.
+    /// Also drops the records of earlier endings, once no session can be that old.
+    public func endingSessions(of user: User, at time: UInt64) -> [RecordChange] {
+        if user.email.isEmpty { return [] }
+        let key = UserFact.sessionsEnded(user.email).key(of: user.id)
+        let second = max(time / 1_000, endedSessions[key]?.until ?? 0)
+        let lifetime = UInt64(RulesConfig.sessionLifetimeMax.components.seconds)
+        let outdated = endedSessions.filter { $0.key != key && $0.value.until < second - min(second, lifetime) }.keys.prefix(16)
+        return [.set(key, Array("\(second)".utf8))] + outdated.map(RecordChange.delete)
     }
 
     /// Whether a reach such as "al*" also covers alice.
@@ -132,6 +166,7 @@ public struct OwnerBook {
     /// kind stay, or nodes would import them again.
     private func remains(of id: UInt64) -> [RecordChange] {
         (facts[id] ?? [:]).flatMap { fact, value -> [RecordChange] in
+            if case .sessionsEnded = fact { return [] }
             guard case .invite(let invite) = fact else { return [.delete(fact.key(of: id))] }
             if JSONValue(document: value)?["old"] != nil { return [] }
             return [OwnerRecords.revoke(Revocation(.id, invite)), .delete(fact.key(of: id))]
@@ -139,17 +174,19 @@ public struct OwnerBook {
     }
 
     /// What is left of an ended user, because the node that ended it ran version 0.4.0 or had not seen all its records.
+    /// For any other user, the reach to tenants that have ended.
     public func leftovers(of id: UInt64) -> [RecordChange] {
-        guard ended.contains(id) else { return [] }
+        guard ended.contains(id) else { return (lapsedGrants[id] ?? []).map(RecordChange.delete) }
         return remains(of: id) + (reachGrants[id] ?? []).map { .restrict($0, nil) }
     }
 
-    /// Ties each new reach to the user whose endpoints it names, so that it ends with that user.
-    public func binding(_ changes: [RecordChange]) -> [RecordChange] {
+    /// Ties each new reach to the user or tenant whose endpoints it names, so that it ends with that owner.
+    public func binding(_ changes: [RecordChange], tenantID: (_ name: String) -> String? = { _ in nil }) -> [RecordChange] {
         changes.map { change in
             guard case .set(let key, _, _) = change, key.kind == .userFact else { return change }
             let words = key.name.parts(between: " ")
             guard words.count == 3, case .grant(.reach, let item)? = UserFact(words[1], words[2]) else { return change }
+            if let id = TenantGrant.tenant(of: item).flatMap(tenantID) { return .set(key, TenantGrant.value(tenantID: id)) }
             guard let word = Self.word(ofReach: item), !fleets.contains(word), let target = users(named: word).first else { return change }
             return coversOthers(item) ? change : .set(key, Array(target.idText.utf8))
         }
@@ -160,7 +197,11 @@ public struct OwnerBook {
     public mutating func follow(_ keys: [RecordKey], in map: RecordMap) -> Changes {
         var changes = Changes()
         for key in keys where OwnerRecords.kinds.contains(key.kind) { read(key, map[key], &changes) }
-        for id in changes.users { rebuild(id, map[RecordKey(.user, String(id, radix: 16))], &changes) }
+        let endedTenants = Set(keys.filter { $0.kind == StoredOwners.tenantKind && map[$0]?.isEnded == true }.map(\.name))
+        if !endedTenants.isEmpty {
+            changes.users.formUnion(usersWithReach.filter { users[$0]?.tenantIDs.values.contains(where: endedTenants.contains) == true })
+        }
+        for id in changes.users { rebuild(id, in: map, &changes) }
         let active = Set(enrolments.filter { $0.value.contains { !isRevoked(Revocation(.id, $0)) } }.keys)
         changes.fleets = active.symmetricDifference(fleets)
         fleets = active
@@ -210,6 +251,11 @@ public struct OwnerBook {
                 changes.users.insert(target)
             }
         }
+        if case .sessionsEnded(let email) = fact {
+            let second = value.flatMap { UInt64(String(decoding: $0, as: UTF8.self)) }
+            endedSessions[key] = second.map { EndedSessions(email: email, until: $0) }
+            if let ending = endedSessions[key] { changes.endedSessions.append(ending) }
+        }
         facts[id, default: [:]][fact] = value
         if case .invite(let invite) = fact { invites[invite] = value == nil ? nil : id }
     }
@@ -220,11 +266,17 @@ public struct OwnerBook {
         min(max(Int(String(decoding: value, as: UTF8.self)) ?? 1, 1), Int(QuotaLimits.most))
     }
 
-    private mutating func rebuild(_ id: UInt64, _ record: Record?, _ changes: inout Changes) {
+    private mutating func rebuild(_ id: UInt64, in map: RecordMap, _ changes: inout Changes) {
+        let record = map[RecordKey(.user, String(id, radix: 16))]
         let json = (record?.value ?? record?.ending).flatMap(JSONValue.init(document:)) ?? .null
         let (name, time) = (users[id]?.name ?? json.text("name"), UInt64(clamping: json["time"]?.integer ?? 0))
         held.remove(.user(name))
-        users[id] = record?.value != nil && User.isValid(name: name) ? completed(User(id: id, name: name, created: time)) : nil
+        if let former = users[id]?.email { byEmail[former]?.remove(id) }
+        lapsedGrants[id] = nil
+        let exists = record?.value != nil && User.isValid(name: name)
+        let user = exists ? withoutLapsedGrants(completed(User(id: id, name: name, created: time)), in: map) : nil
+        users[id] = user
+        if let email = user?.email, !email.isEmpty { byEmail[email, default: []].insert(id) }
         if users[id]?.reach.isEmpty == false { usersWithReach.insert(id) } else { usersWithReach.remove(id) }
         let rivals = Set((byName[name] ?? []) + [id]).compactMap { users[$0] }.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
         byName[name] = rivals.isEmpty ? nil : rivals.map(\.id)
@@ -237,6 +289,20 @@ public struct OwnerBook {
             let entry = Revocation(.id, invite)
             if revoked.insert(entry).inserted { changes.revocations.insert(entry) }
         }
+    }
+
+    /// Reach to a tenant counts only with the tenant's ID, and until that tenant ends.
+    private mutating func withoutLapsedGrants(_ whole: User, in map: RecordMap) -> User {
+        var user = whole
+        for item in whole.reach where TenantGrant.tenant(of: item) != nil {
+            let fact = UserFact.grant(.reach, item)
+            let tenantID = facts[user.id]?[fact].flatMap(TenantGrant.tenantID)
+            let hasEnded = tenantID.map { map[RecordKey(StoredOwners.tenantKind, $0)]?.isEnded == true } ?? false
+            if hasEnded { lapsedGrants[user.id, default: []].append(fact.key(of: user.id)) }
+            user.tenantIDs[item] = hasEnded ? nil : tenantID
+            if user.tenantIDs[item] == nil { user.grants[.reach]?.removeAll { $0 == item } }
+        }
+        return user
     }
 
     private func completed(_ bare: User) -> User {
@@ -253,6 +319,8 @@ public struct OwnerBook {
             case .endpointsMax: user.chosenEndpointsMax = min(Self.limit(value), UserChange.endpointLimits.upperBound)
             case .limit(let limit): user.limits[limit] = UInt32(clamping: Self.limit(value))
             case .note: user.note = String(decoding: value, as: UTF8.self)
+            case .email: user.email = String(decoding: value, as: UTF8.self)
+            case .sessionsEnded: break
             }
         }
         user.invites.sort { $0.id < $1.id }

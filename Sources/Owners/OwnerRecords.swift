@@ -20,7 +20,9 @@ enum UserFact: Hashable {
     case grant(Grant, String)
     case replaced(Grant)
     case limit(VisitorLimit)
-    case suspended, endpointsMax, note
+    case suspended, endpointsMax, note, email
+    /// When a revocation or a reset ended the sessions of an email address. It outlasts its user.
+    case sessionsEnded(String)
 
     /// Whether the lowest of several concurrent values counts.
     var isLimit: Bool {
@@ -38,6 +40,8 @@ enum UserFact: Hashable {
             case .suspended: "suspended"
             case .endpointsMax: "max_endpoints"
             case .note: "note"
+            case .email: "email"
+            case .sessionsEnded(let address): "sessions_ended \(address)"
             }
         return RecordKey(.userFact, "\(String(user, radix: 16)) \(text)")
     }
@@ -50,6 +54,8 @@ enum UserFact: Hashable {
         case ("suspended", _, _): self = .suspended
         case ("max_endpoints", _, _): self = .endpointsMax
         case ("note", _, _): self = .note
+        case ("email", _, _): self = .email
+        case ("sessions_ended", _, _): self = .sessionsEnded(item)
         case (_, let grant?, _) where grant.normalised(item) == item: self = .grant(grant, item)
         default:
             guard let limit = VisitorLimit(rawValue: word) else { return nil }

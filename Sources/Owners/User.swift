@@ -33,9 +33,13 @@ public struct User: Equatable, Sendable {
     public let created: UInt64
     public internal(set) var invites: [Invite] = []
     public internal(set) var note = ""
+    /// In lower case; empty: none.
+    public internal(set) var email = ""
     public internal(set) var isSuspended = false
     public internal(set) var limits: [VisitorLimit: UInt32] = [:]
     var grants: [Grant: [String]] = [:]
+    /// For each item of `reach` that names a tenant.
+    var tenantIDs: [String: String] = [:]
     /// The lists that the operator has replaced.
     var replaced: Set<Grant> = []
     var chosenEndpointsMax: Int?
@@ -59,6 +63,7 @@ public struct User: Equatable, Sendable {
         settings.hosts = hosts
         settings.ports = ports
         settings.reach = reach
+        settings.email = email
         settings.endpointsMax = endpointsMax
         for (limit, value) in limits { settings[limit] = Int(value) }
         settings.note = note
@@ -79,12 +84,23 @@ public struct User: Equatable, Sendable {
         access.invites = invites.prefix(2 * Invite.countMax).map { TokenDigest.id(Array($0.id.utf8)) }
         // Concurrent grants can make a list longer than its limit.
         func bounded(_ items: [String]) -> [String] { Array(items.prefix(Grant.countMax)) }
-        (access.scope, access.reach) = (ClaimScope(hosts: bounded(hosts), ports: bounded(ports)), bounded(reach))
+        access.scope = ClaimScope(hosts: bounded(hosts), ports: bounded(ports))
+        access.reach = bounded(reach).filter { !$0.contains("/") }
+        access.tenantReach = TenantReach(bounded(reach).compactMap { TenantReach.Grant($0, tenantID: tenantIDs[$0]) })
+        access.email = email
+        if !email.isEmpty { access.lastingInvites = lastingInvites }
         access.standing = isSuspended ? .suspended : .active
         (access.replacesHosts, access.replacesPorts) = (replaced.contains(.hosts), replaced.contains(.ports))
         access.endpointsMax = chosenEndpointsMax.map { UInt32(clamping: $0) }
         access.limits = limits
         return access
+    }
+
+    /// A login counts while one of these is valid.
+    private var lastingInvites: [UInt64: UInt64] {
+        let countMax = 16
+        let ends = invites.map { (TokenDigest.id(Array($0.id.utf8)), $0.expiry ?? .max) }
+        return Dictionary(ends.sorted { $0.1 > $1.1 }.prefix(countMax)) { first, _ in first }
     }
 
     /// Names that visitors, mail programs or browsers would take for the operator's.

@@ -20,7 +20,8 @@ public enum Grant: String, CaseIterable, Sendable {
         case .hosts: return ClaimScope.hostPattern(text)
         case .ports: return ClaimScope(hosts: [], ports: [text]).portTexts.first
         case .reach:
-            let isPlain = (Wildcard.prefix(of: text) ?? text).utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-._/:@") }
+            let rest = text.hasPrefix("*/") ? String(text.dropFirst(2)) : text
+            let isPlain = (Wildcard.prefix(of: rest) ?? rest).utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-._/:@") }
             return isPlain && (1...255).contains(text.utf8.count) ? text : nil
         }
     }
@@ -29,7 +30,8 @@ public enum Grant: String, CaseIterable, Sendable {
         switch self {
         case .hosts: ClaimRule.hostPattern(text)
         case .ports: ClaimRule.ports(text)
-        case .reach where text.contains("/"): "is a tenant's endpoint, which needs a token from piko tenants token --client"
+        case .reach where text.contains("/"):
+            TenantGrant.isValid(text) ? nil : "is not TENANT/NAME, or */NAME for every tenant (for example acme/box-*, */box-*)"
         case .reach: normalised(text) == nil ? "is not an endpoint's name or a prefix (for example ada-db, pump-*)" : nil
         }
     }
@@ -91,6 +93,7 @@ extension UserChange {
             changes.append(endpointsMax < user.endpointsMax ? .restrict(key, value) : .set(key, value))
         }
         changes += VisitorLimit.allCases.compactMap { record($0, user) }
+        if let change = try emailRecord(for: user) { changes.append(change) }
         if let note, note != user.note {
             changes.append(.set(UserFact.note.key(of: user.id), Array(note.utf8)))
         }
@@ -100,6 +103,23 @@ extension UserChange {
             changes.append(isSuspended ? .restrict(key, OwnerRecords.yes) : .delete(key))
         }
         return changes
+    }
+
+    /// The address as it is stored, if it differs from the user's. Empty removes it.
+    package func newEmail(for user: User) -> String? {
+        guard let email else { return nil }
+        let address = String(decoding: ASCII.lowercased(email.utf8), as: UTF8.self)
+        return address == user.email ? nil : address
+    }
+
+    private func emailRecord(for user: User) throws(Refusal) -> RecordChange? {
+        guard let address = newEmail(for: user) else { return nil }
+        let key = UserFact.email.key(of: user.id)
+        if address.isEmpty { return .restrict(key, nil) }
+        if let problem = VisitorRule.email(address) {
+            throw Refusal(field: "email", "\"\(VisibleText.escaping(String(address.prefix(100))))\" \(problem)")
+        }
+        return .set(key, Array(address.utf8))
     }
 
     private func record(_ limit: VisitorLimit, _ user: User) -> RecordChange? {

@@ -207,6 +207,7 @@ final class Worker {
         case .users(let lines):
             let updates = lines.compactMap(UserUpdate.init)
             disconnector.recheck(invites: authentications.told(users: updates))
+            disconnector.recheckLogins()
             disconnector.recheckFreeHosts(hosts.places)
             if updates.contains(where: { if case .revoked = $0 { true } else { false } }) { disconnector.endRevoked() }
         case .guards(let lines):

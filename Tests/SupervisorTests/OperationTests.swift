@@ -44,6 +44,7 @@ private final class MemoryNode: RecordKeeping, UserStore {
     func user(named name: String) -> User? { users.first { $0.name == name } }
     func hasRevokedUser(named name: String) -> Bool { OwnerBook(map).endings[name] != nil }
     func status(of user: User) -> UserStatus { UserStatus(user: user, blocked: nil, online: [], lastSeen: nil) }
+    func rules(admitting user: User) -> [String] { [] }
     func isKept(in folder: String) -> Bool { true }
     func whenCurrent(_ run: @escaping () -> Void) { run() }
     func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) { write(OwnerBook(map).ending(name, at: 1), done: done) }

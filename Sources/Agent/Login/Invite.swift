@@ -50,7 +50,11 @@ struct Invite: Equatable {
     }
 
     /// The same for a client, which may have been granted more than its token names.
-    static func explainToClient(_ refusal: String, token: String) -> String {
+    /// `tenant`: empty for none. The server does not tell an unknown tenant from a closed one.
+    static func explainToClient(_ refusal: String, token: String, tenant: String = "") -> String {
+        if !tenant.isEmpty, refusal.hasSuffix("invalid token"), Invite(token: token) != nil {
+            return refusal + " (you may not reach this endpoint of \(tenant), or there is no such tenant)"
+        }
         let text = explain(refusal, token: token)
         guard refusal.hasSuffix("endpoint not permitted"), let invite = Invite(token: token) else { return text }
         return text.dropLast() + ", and what the operator adds with piko users change \(invite.user) --reach; see piko status)"

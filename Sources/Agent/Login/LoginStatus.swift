@@ -5,6 +5,7 @@ internal import PikoBase
 internal import PikoConfig
 internal import PikoJSON
 internal import PikoReactor
+internal import PikoText
 internal import PikoTransport
 internal import PikoTunnels
 internal import PikoWire
@@ -13,6 +14,13 @@ internal import PikoWire
 struct LoginStatus {
     private let profile: Login
     private let environment: [String: String]
+    /// A text that the listed names contain.
+    private var filter = ""
+
+    private init(profile: Login, environment: [String: String]) {
+        self.profile = profile
+        self.environment = environment
+    }
 
     /// The text to print, and the exit status.
     static func run(_ invocation: Invocation, environment: [String: String]) throws(ProgramError) -> (String, Int32) {
@@ -21,14 +29,16 @@ struct LoginStatus {
             throw ProgramError("you are not logged in; run \(command), or piko server status if you operate the server")
         }
         let server = profile.server
-        let status = LoginStatus(profile: profile, environment: environment)
+        var status = LoginStatus(profile: profile, environment: environment)
+        status.filter = invocation.arguments.first ?? ""
+        if let problem = StatusFilter.problem(of: status.filter) { throw ProgramError("FILTER: \(problem)", status: 2) }
         let share = try status.rights(.agentToken, at: server.url)
         let canReach = !server.forwardURL.isEmpty && profile.files[.clientToken] != nil && share["error"] == nil
         let reach = canReach ? try status.rights(.clientToken, at: server.forwardURL) : nil
         let answer = JSONValue(fields: ["profile": .string(profile.name), "server": .string(server.url), "share": share, "reach": reach])
         let columns = invocation.listingColumns(terminal: ControllingTerminal.outputColumns)
         let isJSON = (try? invocation.diagnosisOutput()) == "json"
-        let text = isJSON ? answer.documentText + "\n" : LoginStatusText.make(answer, columns: columns)
+        let text = isJSON ? answer.documentText + "\n" : LoginStatusText.make(answer, columns: columns, filter: status.filter)
         return (text, share["error"] == nil && reach?["error"] == nil ? 0 : 1)
     }
 
@@ -54,7 +64,8 @@ struct LoginStatus {
         let claims = try? TokenClaims.unproven(of: bytes.span)
         do throws(ProgramError) {
             let fields = token.isEmpty ? [] : ["Authorization: Bearer \(token)"]
-            let request = ClientRequest(.get, login.url.pathPrefix + "/_piko/v1/status", host: login.url.authority, fields: fields)
+            let target = "/_piko/v1/status" + (filter.isEmpty ? "" : "?search=" + PercentText.encode(filter))
+            let request = ClientRequest(.get, login.url.pathPrefix + target, host: login.url.authority, fields: fields)
             let response = try LoginCommand.send(request, login, environment: environment)
             let body = response.body
             let answer = try? JSONValue.parse(body.span)

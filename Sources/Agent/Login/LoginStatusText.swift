@@ -7,7 +7,7 @@ internal import PikoText
 /// The layout.
 enum LoginStatusText {
     /// `columns`: the terminal's width; nil keeps each fact and each endpoint on one line.
-    static func make(_ status: JSONValue, columns: Int? = nil) -> String {
+    static func make(_ status: JSONValue, columns: Int? = nil, filter: String = "") -> String {
         let (share, reach) = (status["share"] ?? .null, status["reach"] ?? .null)
         func list(_ value: JSONValue?) -> String { (value?.allStrings ?? []).joined(separator: ", ") }
         let facts: [(String, String)] = [
@@ -19,27 +19,30 @@ enum LoginStatusText {
         var lines = facts.filter { !$0.1.isEmpty }.flatMap {
             TextLayout.wrap(TerminalText.safe($0.1), after: TerminalText.pad($0.0, 11), columns: columns ?? .max)
         }
-        if share["error"] == nil { lines += [""] + online(share, reach, profile: status.text("profile"), columns: columns) }
+        if share["error"] == nil {
+            lines += [""] + online(share, reach, profile: status.text("profile"), columns: columns, filter: filter)
+        }
         return lines.map { TerminalText.safe($0) + "\n" }.joined()
     }
 
-    private static func online(_ share: JSONValue, _ reach: JSONValue, profile: String, columns: Int?) -> [String] {
+    private static func online(_ share: JSONValue, _ reach: JSONValue, profile: String, columns: Int?, filter: String) -> [String] {
         guard share.text("source") == "server" else { return ["This is what your token says. The server does not list what is online."] }
         let (own, reachable) = (share["online"]?.array ?? [], reach["online"]?.array ?? [])
         let rows = own + reachable.filter { row in !own.contains { $0["name"] == row["name"] } }
         let isWhole = share["complete"] == .bool(true) && (reach == .null || reach["complete"] == .bool(true))
-        let nothing = "Nothing is online." + (columns == nil ? "" : " Share a service with: piko http PORT")
+        var nothing = "Nothing is online." + (columns == nil ? "" : " Share a service with: piko http PORT")
+        if !filter.isEmpty { nothing = "Nothing is online with \"\(filter)\" in its name." }
         if rows.isEmpty { return [isWhole ? nothing : "The server can't list what is online now. Try again."] }
         let shown = rows.map { row in
             let name = row.text("name")
             // Another user may have chosen the name, and the command is meant to be pasted.
-            let word = !name.hasPrefix("-") && name.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_.") } ? name : "NAME"
+            let word = !name.hasPrefix("-") && name.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_./") } ? name : "NAME"
             let flags = (row["udp"] == .bool(true) ? " --udp" : "") + (profile == "default" ? "" : " --profile \(profile)")
             let address = row["url"]?.string ?? (reach == .null ? "-" : "piko connect \(word) PORT\(flags)")
             return OnlineTable.Row(name: name, address: address, otherAddresses: otherAddresses(row))
         }
         let lines = columns.map { OnlineTable.lines(shown, columns: $0) } ?? unwrapped(shown)
-        return lines + (isWhole ? [] : ["More endpoints may be online."])
+        return lines + (isWhole ? [] : ["More endpoints may be online. Narrow the list with: piko status FILTER"])
     }
 
     private static func unwrapped(_ rows: [OnlineTable.Row]) -> [String] {

@@ -27,7 +27,7 @@ final class ForwardProgram {
             loop: context.loop, resolver: context.resolver, url: config.connect.url, timeout: config.connect.timeout,
             token: config.connect.token, route: credentials.routes[0],
             tls: context.target(credentials.server, host: config.connect.url.host))
-        connector.explain = Invite.explainToClient
+        connector.explain = { Invite.explainToClient($0, token: $1, tenant: config.connect.token.tenantID) }
         var sockets = BoundSockets(loop: context.loop, resolver: context.resolver, owner: "piko")
         // Before "listening" is logged, because a script may answer that with a signal.
         try context.watchSignals { [unowned self] _ in self.stop() }

@@ -23,7 +23,13 @@ public struct UserAccess: Equatable, Sendable {
     /// An invite of version 0.3.0 names hosts and ports itself. They count until the operator replaces the list.
     public var replacesHosts = false
     public var replacesPorts = false
+    /// The items without a tenant.
     public var reach: [String] = []
+    public var tenantReach = TenantReach()
+    /// In lower case; empty: none.
+    public var email = ""
+    /// For a user with an address: the few `invites` that expire last, and when, in seconds since 1970.
+    public var lastingInvites: [UInt64: UInt64] = [:]
     /// Nil: the token's limit, or else the usual one.
     public var endpointsMax: UInt32?
     public var limits: [VisitorLimit: UInt32] = [:]
@@ -67,6 +73,8 @@ public enum UserUpdate: Equatable, Sendable {
     case closedToFleets(String, Bool)
     /// One more revoked token.
     case revoked(RevokedToken)
+    /// The sessions of an email address that began until that second have ended.
+    case sessionsEnded(String, until: UInt64)
 
     /// One line of JSON.
     public var text: String {
@@ -76,6 +84,8 @@ public enum UserUpdate: Equatable, Sendable {
         case .gone(let id): JSONValue(fields: ["gone": .string(Self.text(id))]).documentText
         case .holdsOldInvites(let holds): JSONValue(fields: ["holds_old": .bool(holds)]).documentText
         case .user(let user): Self.json(user).documentText
+        case .sessionsEnded(let email, let second):
+            JSONValue(fields: ["sessions_ended": .string(Self.text(second)), "email": .string(email)]).documentText
         case .fleet(let word, let isPresent): JSONValue(fields: ["fleet": .string(word), "present": .bool(isPresent)]).documentText
         case .closedToFleets(let word, let isClosed):
             JSONValue(fields: ["no_fleet": .string(word), "closed": .bool(isClosed)]).documentText
@@ -90,12 +100,16 @@ public enum UserUpdate: Equatable, Sendable {
         func list(_ items: [String]) -> JSONValue? { items.isEmpty ? nil : JSONValue(strings: items) }
         func flag(_ isSet: Bool) -> JSONValue? { isSet ? .bool(true) : nil }
         let limits = VisitorLimit.allCases.compactMap { limit in user.limits[limit].map { JSONMember(limit.rawValue, .count($0)) } }
+        let grants = user.tenantReach.grants.map { JSONMember($0.pattern, .string($0.tenantID ?? "")) }
+        let lasting = user.lastingInvites.sorted { $0.key < $1.key }.map { JSONMember(text($0.key), .string(text($0.value))) }
         return JSONValue(fields: [
             "user": .string(text(user.id)), "name": .string(user.name), "invites": list(user.invites.map(text)),
             "standing": .string(user.standing.rawValue), "hosts": list(user.scope.hosts), "ports": list(user.scope.portTexts),
             "replaces_hosts": flag(user.replacesHosts), "replaces_ports": flag(user.replacesPorts), "reach": list(user.reach),
             "max_endpoints": user.endpointsMax.map(JSONValue.count), "withheld": list(user.withheld), "fleet": flag(user.hasFleet),
             "created": user.created == 0 ? nil : .count(user.created), "limits": limits.isEmpty ? nil : .object(limits),
+            "tenants": grants.isEmpty ? nil : .object(grants), "email": user.email.isEmpty ? nil : .string(user.email),
+            "lasting": lasting.isEmpty ? nil : .object(lasting),
         ])
     }
 
@@ -109,6 +123,7 @@ public enum UserUpdate: Equatable, Sendable {
         case ("fleet", _): self = .fleet(json.text("fleet"), isPresent: json["present"] == .bool(true))
         case ("no_fleet", _): self = .closedToFleets(json.text("no_fleet"), json["closed"] == .bool(true))
         case ("revoked", let mark?): self = .revoked(RevokedToken(mark: mark, tenant: json.text("tenant")))
+        case ("sessions_ended", let second?): self = .sessionsEnded(json.text("email"), until: second)
         case ("gone", let id?): self = .gone(id)
         case ("user", let id?):
             var user = UserAccess(id: id, name: json.text("name"))
@@ -121,6 +136,13 @@ public enum UserUpdate: Equatable, Sendable {
             user.created = UInt64(json.number("created"))
             for limit in VisitorLimit.allCases {
                 user.limits[limit] = json["limits"]?[limit.rawValue]?.integer.map { UInt32(clamping: $0) }
+            }
+            let grants = json["tenants"]?.allMembers ?? []
+            user.tenantReach = TenantReach(grants.compactMap { TenantReach.Grant($0.name, tenantID: $0.value.string) })
+            user.email = json.text("email")
+            for member in json["lasting"]?.allMembers ?? [] {
+                guard let invite = UInt64(member.name, radix: 36) else { continue }
+                user.lastingInvites[invite] = member.value.string.flatMap { UInt64($0, radix: 36) }
             }
             self = .user(user)
         default: return nil

@@ -22,7 +22,7 @@ public struct UserTable: Sendable {
             case .user(let user): [user.id]
             case .gone(let id): [id]
             case .end: Array(unconfirmed)
-            case .begin, .holdsOldInvites, .fleet, .closedToFleets, .revoked: []
+            case .begin, .holdsOldInvites, .fleet, .closedToFleets, .revoked, .sessionsEnded: []
             }
         return ids.compactMap { users[$0]?.access }
     }
@@ -33,7 +33,7 @@ public struct UserTable: Sendable {
         case .begin: unconfirmed = Set(users.keys)
         case .end: return unconfirmed.flatMap { remove($0) }
         case .holdsOldInvites(let holds): holdsOldInvites = holds
-        case .fleet, .closedToFleets, .revoked: break
+        case .fleet, .closedToFleets, .revoked, .sessionsEnded: break
         case .gone(let id): return remove(id)
         case .user(let user):
             unconfirmed.remove(user.id)
@@ -80,6 +80,7 @@ public struct UserTable: Sendable {
             return
         }
         guard user.standing == .active else { throw user.standing == .suspended ? .suspended : .invalid(.blockedUser) }
+        permission.isInvite = true
         var limits = UserAccess.clientLimits
         if role == .agent {
             let usual = permission.quotas.first?.limits.endpoints ?? UserAccess.usualEndpointsMax
@@ -94,6 +95,7 @@ public struct UserTable: Sendable {
             permission.endpoints = permission.endpoints.without(user.withheld)
         } else {
             permission.endpoints = user.reachable ?? permission.endpoints
+            permission.tenantReach = user.tenantReach
         }
         let subject = TokenSubject(key: policy.subjectKey).named(
             Array(user.name.utf8), issuer: policy.issuer, tenant: [], port: policy.port)

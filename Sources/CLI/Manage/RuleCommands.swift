@@ -21,22 +21,27 @@ enum RuleCommands {
 
     static let rules = CommandSpec(
         name: "rules", summary: "Protect endpoints, and list who may visit them.",
-        details: "A rule never widens access. It applies on all nodes, beside the lists in files, and no reload or apply removes it.",
+        details: """
+            A rule lifts no other guard or limit. It applies on all nodes, beside the lists in files, and no reload or apply removes it. \
+            For a timeout or an affinity, an exact name wins, then the pattern with the most characters besides *, then the file.
+            """,
         examples: [ExampleSpec("piko rules add ada-wiki --allow-ip 203.0.113.0/24", "Admit only the office:")],
         subcommands: [
             ManageCommand.spec(
                 "add", "Protect endpoints.",
                 """
-                A visitor must meet each kind of flag; emails and domains are one kind. Connections that don't will close. If the pattern \
-                has a rule already, its guards stay and its lists grow.
+                A visitor must meet each kind of flag; emails, domains and groups are one kind. Connections that don't will close. If \
+                the pattern has a rule already, its other keys stay and its lists grow.
                 """,
                 arguments: pattern, flags: guardFlags, needsFlag: true, otherFlags: options,
                 ExampleSpec("piko rules add ada-wiki --allow-domain example.com", "Ask visitors to log in:"),
                 ExampleSpec("piko rules add 'pump-*' --require-token --without-tenant", "Keep your own fleet private:"),
+                ExampleSpec("piko rules add '*/box-*' --token-or-user", "Let your users open customers' devices in a browser:"),
+                ExampleSpec("piko rules add ada-model --timeout 10m", "Wait longer for one endpoint's responses:"),
                 ExampleSpec("piko rules add ada-mcp --affinity address", "Keep each client at one of several agents:")),
             ManageCommand.spec(
                 "set", "Replace a rule in one step.",
-                "The rule gets exactly these guards. Nobody else has access meanwhile, and visitors who meet them stay connected.",
+                "The rule gets exactly these keys. Nobody else has access meanwhile, and visitors who meet them stay connected.",
                 arguments: pattern, flags: guardFlags, needsFlag: true, otherFlags: options,
                 ExampleSpec("piko rules set ada-wiki --allow-email ada@example.com", "Take everyone else off the list:"),
                 ExampleSpec("piko rules set 'ada-*' --allow-ip 203.0.113.0/24 --dry-run", "See which endpoints it would affect:")),
@@ -63,11 +68,14 @@ enum RuleCommands {
         switch command.verb {
         case "add", "set":
             for flag in allFlags { try command.refuseEmpty(flag.name) }
-            let request = try command.request(RuleRequest.self, with: [JSONMember("match", .string(command.name))])
+            var request = try command.request(RuleRequest.self, with: [JSONMember("match", .string(command.name))])
+            // Split at its blanks or commas, "Domain Admins" would admit two other groups.
+            let groups = command.invocation.flags.filter { $0.name == "allow-group" }.map(\.value)
+            if !groups.isEmpty { request.settings.groups = groups }
             func sentence(_ answer: JSONValue) -> String {
                 let rule = RuleDocument(answer)
-                if let affinity = rule.affinity, rule.demands.isEmpty { return "The affinity of \(name) is now \(affinity.rawValue)." }
-                return "Visitors of \(name) now need \(VisibleText.escaping(rule.summary))."
+                let result = rule.result.map { "\n" + VisibleText.escaping($0) } ?? ""
+                return "The rule for \(name) is now: \(VisibleText.escaping(rule.summary))." + result
             }
             if command.verb == "add" { return try command.change(.post, "rules", request.json, hint: hintOnTenants, saying: sentence) }
             return try command.change(.put, command.path(in: "rules"), request.settings.json, hint: hintOnTenants, saying: sentence)

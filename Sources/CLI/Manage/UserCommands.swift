@@ -47,6 +47,7 @@ enum UserCommands {
                 arguments: user, flags: settings,
                 ExampleSpec("piko users change bob --reach 'ada-db,pump-*'", "Let bob use piko connect with these endpoints:"),
                 ExampleSpec("piko users change bob --reach ''", "Take that back:"),
+                ExampleSpec("piko users change ada --reach 'acme/*' --email ada@example.com", "Let ada support a customer:"),
                 ExampleSpec("piko users change ada --host shop.example.com --port any", "Let ada claim a host and ports:"),
                 ExampleSpec("piko users change ada --max-byte-rate 1000000", "Limit her visitors to a megabyte a second:")),
             ManageCommand.spec(
@@ -57,12 +58,12 @@ enum UserCommands {
                 ExampleSpec("piko users resume ada", "Let ada back in:")),
             ManageCommand.spec(
                 "reset", "Replace all of a user's credentials.",
-                "Revokes its invites, closes its connections, and prints a new piko login command. Its grants, claims and guards stay.",
+                "Ends its invites, logins and connections, and prints a new piko login command. Its grants, claims and guards stay.",
                 arguments: user, flags: [ManageCommand.expires("invite", "8760h")], output: InviteLine.flag,
                 ExampleSpec("piko users reset ada", "After her laptop was stolen:")),
             ManageCommand.spec(
                 "revoke", "Revoke a user's access permanently.",
-                "Revokes its invites, closes its connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
+                "Ends its invites, logins and connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
                 arguments: user, ExampleSpec("piko users revoke ada", "Revoke ada:")),
         ])
 
@@ -71,8 +72,8 @@ enum UserCommands {
         switch command.verb {
         case "list":
             return try command.printList(
-                "users", columns: ["name", "state", "online", "reach", "last_seen", "expires", "token_expires", "note"],
-                listing: Listing(["name", "state", "online", "last_seen", "expires", "reach", "note"]),
+                "users", columns: ["name", "state", "online", "reach", "last_seen", "expires", "token_expires", "note", "email"],
+                listing: Listing(["name", "state", "online", "last_seen", "expires", "reach", "note", "email"]),
                 ifEmpty: "No users. Invite one with: piko users invite NAME")
         case "invite": return try invite(command, path)
         case "put": return try put(command, path)

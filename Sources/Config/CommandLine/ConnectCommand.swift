@@ -14,13 +14,14 @@ package enum ConnectCommand {
                 """,
             command: .connect,
             arguments: [
-                ArgumentSpec(name: "NAME", help: "The endpoint."),
+                ArgumentSpec(name: "NAME", help: "The endpoint. Write TENANT/NAME for a tenant's."),
                 ArgumentSpec(name: "PORT", help: "Where to listen: a port (on loopback), host:port or unix:PATH."),
             ],
             flags: Commands.forward.flags.map { $0.name == stdio.name ? stdio : $0 },
             examples: [
                 ExampleSpec("piko connect ada-db 5432", "Reach a database at localhost:5432:"),
                 ExampleSpec("ssh -o ProxyCommand='piko connect %h --stdio' ada-pi", "Log in to a shared SSH server:"),
+                ExampleSpec("ssh -o ProxyCommand='piko connect acme/%h --stdio' root@box-k7d-ssh", "Log in to a customer's device:"),
             ])
         spec.briefFlags = [
             ArgumentSpec(name: "--udp", help: ForwardConfig.udpFlag.help), ArgumentSpec(name: "--stdio", help: stdio.help),
@@ -29,10 +30,13 @@ package enum ConnectCommand {
         return spec
     }()
 
+    private static let tenantFlag = "connect.tenant-id"
+
     static func usesStdio(_ flags: [FlagValue]) -> Bool { flags.last { $0.name == stdio.name }?.value.lowercased() == "true" }
 
     /// The `piko forward` that does the same.
-    package static func forward(_ given: Invocation) throws(ConfigError) -> Invocation {
+    package static func forward(_ typed: Invocation) throws(ConfigError) -> Invocation {
+        let given = try movingTenantToFlag(typed)
         // Checked here, so that an error names this command's arguments.
         var port = ForwardConfig.Port()
         try ForwardConfig.Port.assign("endpoint_id", "NAME", given.arguments[0], to: &port)
@@ -46,6 +50,21 @@ package enum ConnectCommand {
         if given.profile == nil, !given.flags.contains(where: { $0.name == "connect.url" }) {
             result.flags.append(FlagValue(name: LoginCommands.profile.name, value: "default"))
         }
+        return result
+    }
+
+    /// TENANT/NAME is short for NAME with `--connect.tenant-id TENANT`.
+    private static func movingTenantToFlag(_ given: Invocation) throws(ConfigError) -> Invocation {
+        let whole = given.arguments[0]
+        guard let slash = whole.firstIndex(of: "/") else { return given }
+        let tenant = String(whole[..<slash])
+        if let problem = TenantRule.id(tenant) { throw ConfigError("NAME: the text before \"/\" \(problem)") }
+        if given.flags.contains(where: { $0.name == tenantFlag && $0.value != tenant }) {
+            throw ConfigError("--\(tenantFlag): NAME has the tenant \(tenant); remove one of the two")
+        }
+        var result = given
+        result.arguments[0] = String(whole[slash...].dropFirst())
+        result.flags = given.flags.filter { $0.name != tenantFlag } + [FlagValue(name: tenantFlag, value: tenant)]
         return result
     }
 }

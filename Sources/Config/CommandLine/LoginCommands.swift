@@ -42,7 +42,13 @@ package enum LoginCommands {
             Asks the server of your login which endpoints you may share and reach, and which of them are online. The exit status is 1 if \
             the server is unreachable or refuses your token. Operators use piko server status.
             """,
-        command: .status, flags: [ownProfile, CommonFlags.output], examples: [ExampleSpec("piko status", "Check the default login:")])
+        command: .status,
+        arguments: [ArgumentSpec(name: "FILTER", help: "List only the endpoints with this text in their name.", isOptional: true)],
+        flags: [ownProfile, CommonFlags.output],
+        examples: [
+            ExampleSpec("piko status", "Check the default login:"),
+            ExampleSpec("piko status acme/box", "See which of a customer's devices are online:"),
+        ])
 
     private static let name = ArgumentSpec(name: "NAME", help: "Optional. The default is generated, and is the same on the next run.")
     private static let address = ArgumentSpec(name: "ADDR", help: "A port of this machine, host:port or unix:PATH.")

@@ -37,7 +37,7 @@ public struct EndpointRule: SettingItem {
     public var login = Login()
     public var forwardAuth = ForwardAuth()
     public var access = TenantConfig.AccessLists()
-    /// "required", or empty.
+    /// "required", "or_user", or empty.
     var token = ""
     /// Zero stands for "not set" in these three.
     public var bodyBytesMax = 0
@@ -51,6 +51,11 @@ public struct EndpointRule: SettingItem {
     public var hasLogin: Bool { login != Login() }
     public var hasForwardAuth: Bool { forwardAuth != ForwardAuth() }
     public var requiresToken: Bool { !token.isEmpty }
+    /// Whether a user's login counts as that token.
+    public var acceptsUsers: Bool { token == Self.orUser }
+    public var hasLimit: Bool { bodyBytesMax > 0 || requestRateMax > 0 }
+    /// Whether it can refuse a request.
+    public var restricts: Bool { isGuard || hasLimit }
     public var affinity: AffinityChoice? { AffinityChoice(rawValue: affinityText) }
     /// Whether it decides who may visit.
     public var isGuard: Bool { guardLevel != .none }
@@ -73,6 +78,14 @@ public struct EndpointRule: SettingItem {
         return rule
     }
 
+    /// The rule with only the keys that can refuse a request.
+    var onlyRestrictions: EndpointRule {
+        var rule = onlyGuard
+        rule.bodyBytesMax = bodyBytesMax
+        rule.requestRateMax = requestRateMax
+        return rule
+    }
+
     /// Whether a header's value was copied from the output of `check`.
     var hasMaskedHeader: Bool { (requestHeaders.set + responseHeaders.set).contains { $0.hasSuffix(": \(YAML.hiddenSecret)") } }
 
@@ -84,6 +97,9 @@ public struct EndpointRule: SettingItem {
     }
 
     public static let placeholder = "RULE"
+    /// The values of `token`.
+    public static let required = "required"
+    public static let orUser = "or_user"
     /// The most entries of one list.
     static let countMax = 256
 
@@ -145,7 +161,7 @@ public struct EndpointRule: SettingItem {
             Setting("forward_auth.endpoint_id", \.forwardAuth.endpointID, check: VisitorRule.endpoint, ""),
             Setting("forward_auth.path", \.forwardAuth.path, check: VisitorRule.target, ""),
             Setting("forward_auth.copy_headers", list: \.forwardAuth.copiedHeaders, placeholder: "NAME", check: VisitorRule.headerName, ""),
-            Setting("token", \.token, check: { $0 == "required" ? nil : "is not \"required\"" }, ""),
+            Setting("token", \.token, check: { [required, orUser].contains($0) ? nil : "is not \"required\" or \"or_user\"" }, ""),
             Setting("max_body_bytes", \.bodyBytesMax, check: Rule.within(1...Int.max), ""),
             Setting("max_request_rate", \.requestRateMax, check: Rule.within(1...1_000_000), ""),
             Setting("timeout", \.timeout, check: Rule.positive, ""),

@@ -36,8 +36,8 @@ public struct GuardList: Equatable, Sendable {
     public let tenant: String?
     /// Entries that guard nothing stay, because a later guard then only restricts their endpoints.
     public private(set) var entries: [EndpointRule]
-    /// What a rule of `piko rules` sets beside its guards. It is no part of the entry, so nodes need not agree on it.
-    public private(set) var affinity: AffinityChoice?
+    /// What a rule of `piko rules` sets beside its guards and limits. It is no part of the entry, so nodes need not agree on it.
+    public private(set) var preferences = RulePreferences()
 
     /// A line must fit into one field of a control message.
     private static let lineBytesMax = 60_000
@@ -46,9 +46,12 @@ public struct GuardList: Equatable, Sendable {
         self.options = options
         self.source = source
         self.tenant = tenant
-        self.entries = entries.map(\.onlyGuard)
-        affinity = source == .rule ? entries.first?.affinity : nil
+        self.entries = entries.map { source == .rule ? $0.onlyRestrictions : $0.onlyGuard }
+        if source == .rule { preferences = RulePreferences(entries) }
     }
+
+    public var affinity: AffinityChoice? { preferences.affinity }
+    public var hasEffect: Bool { entries.contains(where: \.restricts) || preferences != RulePreferences() }
 
     var followsProvider: Bool { source == .rule && !options.contains(.namesProvider) }
 
@@ -77,14 +80,21 @@ public struct GuardList: Equatable, Sendable {
             lines.append("list \(list.source.rawValue) \(list.tenant ?? "")")
             lines += list.options.map { "option \($0.rawValue)" }
             if let affinity = list.affinity { lines.append("affinity \(affinity.rawValue)") }
-            for rule in list.entries {
-                let text = rule.settingText
-                let fitting = text.utf8.count <= lineBytesMax ? text : entry(text).settingText
-                lines.append(rule.isGuard ? "guard \(fitting)" : "except \(PercentText.encode(rule.match, keeping: "/*"))")
-            }
+            if let timeout = list.preferences.timeout { lines.append("timeout \(timeout.settingText)") }
+            lines += list.entries.flatMap(Self.lines(ofEntry:))
         }
         if changed.endIndex < lists.count { lines.append("keep-last \(lists.count - changed.endIndex)") }
         return lines + ["end"]
+    }
+
+    /// A worker that skips the line "or-user" still admits tokens. It would take an unknown value for a closed endpoint.
+    private static func lines(ofEntry rule: EndpointRule) -> [String] {
+        guard rule.restricts else { return ["except \(PercentText.encode(rule.match, keeping: "/*"))"] }
+        var stricter = rule
+        if rule.acceptsUsers { stricter.token = EndpointRule.required }
+        let text = stricter.settingText
+        guard text.utf8.count <= lineBytesMax else { return ["guard \(entry(text).settingText)"] }
+        return ["guard \(text)"] + (rule.acceptsUsers ? ["or-user"] : [])
     }
 
     /// Collects such lines.
@@ -106,7 +116,11 @@ public struct GuardList: Equatable, Sendable {
             case "keep-last": lists += known.suffix(max(0, Int(words[1]) ?? .max))
             case "option" where !lists.isEmpty:
                 if let option = Option(rawValue: words[1]) { lists[lists.count - 1].options.insert(option) }
-            case "affinity" where !lists.isEmpty: lists[lists.count - 1].affinity = AffinityChoice(rawValue: words[1])
+            case "affinity" where !lists.isEmpty: lists[lists.count - 1].preferences.affinity = AffinityChoice(rawValue: words[1])
+            case "timeout" where !lists.isEmpty: lists[lists.count - 1].preferences.timeout = try? Duration(settingText: words[1])
+            case "or-user" where lists.last?.entries.last?.requiresToken == true:
+                let last = lists[lists.count - 1].entries.count - 1
+                lists[lists.count - 1].entries[last].token = EndpointRule.orUser
             case "list": lists.append(GuardList([], from: Source(rawValue: words[1]) ?? .rule, tenant: words[2].isEmpty ? nil : words[2]))
             case "guard" where !lists.isEmpty: lists[lists.count - 1].entries.append(entry(words[1]))
             case "except" where !lists.isEmpty:

@@ -41,22 +41,38 @@ package final class PlainRule: ListedRule {
 /// What all rules of one endpoint demand.
 package struct RuleDemands {
     package let requiresToken: Bool
+    /// Whether a rule has `token: or_user`, and none has `token: required`.
+    package let hasOrUserRule: Bool
     /// Whether a login or forward auth takes the place of the port's token.
     package let waivesToken: Bool
     /// Whether a rule can only be enforced on HTTP requests.
     package let needsHTTP: Bool
     private let hasRate: Bool
+    private let provider: String?
     private let hasOperatorsLogin: Bool
     private let hasOperatorsForwardAuth: Bool
 
     package init(_ rules: [any ListedRule]) {
         let identifying = rules.filter { $0.config.hasLogin || $0.config.hasForwardAuth }
         requiresToken = rules.contains { $0.config.requiresToken }
+        hasOrUserRule = rules.contains(where: Self.opensToUsers) && !rules.contains { $0.config.requiresToken && !$0.config.acceptsUsers }
+        provider = rules.first { $0.config.hasLogin }?.config.login.provider
         waivesToken = !requiresToken && identifying.contains { !$0.isHidden && $0.isForOwner }
         needsHTTP = !identifying.isEmpty || rules.contains { Self.editsMessages($0.config) }
         hasRate = rules.contains { $0.config.requestRateMax > 0 }
-        hasOperatorsLogin = identifying.contains { $0.isOperators && $0.config.hasLogin }
+        hasOperatorsLogin = hasOrUserRule || identifying.contains { $0.isOperators && $0.config.hasLogin }
         hasOperatorsForwardAuth = identifying.contains { $0.isOperators && $0.config.hasForwardAuth }
+    }
+
+    /// A rule that may only restrict the endpoint still demands a token, but opens it to no browser.
+    private static func opensToUsers(_ rule: any ListedRule) -> Bool {
+        rule.config.acceptsUsers && rule.isForOwner && rule.source != .shared && rule.source != .concurrent
+    }
+
+    /// Whether a user's login counts as the token. Only the first of the server's providers vouches for users.
+    package func acceptsUsers(among providers: [String]) -> Bool {
+        guard hasOrUserRule, let first = providers.first else { return false }
+        return provider == nil || provider == first
     }
 
     /// Setting a response header keeps nothing from the visitor, so it doesn't count.

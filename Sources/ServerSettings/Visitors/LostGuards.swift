@@ -78,6 +78,7 @@ public enum LostGuards {
     /// Whether the rule refuses everybody whom the former one refused.
     static func keeps(_ rule: EndpointRule, _ former: EndpointRule) -> Bool {
         if former.requiresToken, !rule.requiresToken { return false }
+        if former.requiresToken, !former.acceptsUsers, rule.acceptsUsers { return false }
         if former.hasLogin, !keeps(rule.login, former.login) { return false }
         if former.hasForwardAuth, rule.forwardAuth != former.forwardAuth { return false }
         return keeps(rule.access, former.access)

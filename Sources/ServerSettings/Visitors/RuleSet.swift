@@ -1,6 +1,6 @@
 // Chooses the rules of an endpoint from all lists. Workers enforce the result, and `WaysIn` describes it. Pure.
 
-package import PikoConfig
+import PikoConfig
 
 /// The operator's `endpoints`, and the guards beside them.
 package struct RuleSet<Rule: ListedRule> {
@@ -40,7 +40,7 @@ package struct RuleSet<Rule: ListedRule> {
             guards.list.applies(toTenant: tenant) && guards.entries.contains { entry in folded.contains { entry.pattern.matches($0) } }
         }
         let added = matching.flatMap { guards -> [(rule: Rule, followsProvider: Bool)] in
-            let entries = RuleList.entries(of: guards.entries, for: names, hasDomain: hasDomain).filter { $0.config.isGuard }
+            let entries = RuleList.entries(of: guards.entries, for: names, hasDomain: hasDomain).filter { $0.config.restricts }
             return entries.map { (rule: $0, followsProvider: guards.list.followsProvider) }
         }
         let naming = found + added.filter { !$0.followsProvider }.map { $0.rule }
@@ -54,15 +54,24 @@ package struct RuleSet<Rule: ListedRule> {
         return found
     }
 
-    /// What overrides `proxy.affinity`: the rule of `piko rules` with the longest pattern, or else the first of the endpoint's `rules`.
-    package func affinity(for names: [String], among rules: [Rule]) -> AffinityChoice? {
+    /// The rules of `piko rules` win in the order of `precedes`. The endpoint's `rules` from files come last.
+    package func preferences(for names: [String], among rules: [Rule]) -> RulePreferences {
         let tenant = OwnerName.tenantName(ofEndpoint: names[0])
         let added = guards.filter { guards in
-            guard guards.list.affinity != nil, guards.list.applies(toTenant: tenant) else { return false }
+            guard guards.list.preferences != RulePreferences(), guards.list.applies(toTenant: tenant) else { return false }
             return names.contains { guards.entries.first?.pattern.matches($0) == true }
         }
-        let longest = added.max { $0.entries[0].config.match.count < $1.entries[0].config.match.count }
-        return longest?.list.affinity ?? rules.lazy.compactMap { $0.config.affinity }.first
+        let ranked = added.sorted { Self.precedes($0.entries[0].config.match, $1.entries[0].config.match) }
+        let all = ranked.map { $0.list.preferences } + [RulePreferences(rules.map { $0.config })]
+        return all.reduce(RulePreferences()) { $0.falling(backOn: $1) }
+    }
+
+    /// An exact name comes first, then the pattern with the most literal characters, then the alphabet.
+    private static func precedes(_ one: String, _ other: String) -> Bool {
+        func rank(_ pattern: String) -> (Int, Int, String) {
+            (pattern.contains("*") ? 1 : 0, -pattern.count(where: { $0 != "*" }), pattern.lowercased())
+        }
+        return rank(one) < rank(other)
     }
 
     /// An endpoint has only one provider. An added rule remembers the one that it began with.

@@ -75,6 +75,8 @@ public struct RulesConfig: Equatable, Sendable {
     public var providers: [LoginProvider] = []
     public var endpoints: [EndpointRule] = []
 
+    public static let sessionLifetimeMax = Duration.seconds(90 * 86_400)
+
     public init() {}
 
     /// The login host in lower case, without its port.
@@ -98,7 +100,7 @@ public struct RulesConfig: Equatable, Sendable {
         Setting("login.key_files", list: \.keyFiles, placeholder: "FILE", traits: .file, "Files that each contain one of login.keys."),
         Setting(
             "login.session_lifetime", \.sessionLifetime,
-            check: { (.seconds(1)...Duration.seconds(90 * 86_400)).contains($0) ? nil : "is not between 1s and 90 days" },
+            check: { (.seconds(1)...sessionLifetimeMax).contains($0) ? nil : "is not between 1s and 90 days" },
             "How long a login lasts. A change of a visitor's groups at the provider takes effect at the next login."),
         EndpointRule.setting(
             \.endpoints,
@@ -111,7 +113,7 @@ public struct RulesConfig: Equatable, Sendable {
 
     static let list = SettingList<ServerConfig>(
         "login.providers", \.rules.providers, new: { LoginProvider() }, LoginProvider.settings,
-        "OpenID Connect providers for SSO. An agent's --allow-email and --allow-domain use the first one.")
+        "OpenID Connect providers for SSO. Users, and an agent's --allow-email and --allow-domain, use the first one.")
 
     @Sendable private static func checkHost(_ text: String) -> String? {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
@@ -243,6 +245,9 @@ public struct RulesConfig: Equatable, Sendable {
         for rule in rules {
             if rule.hasLogin, !config.rules.providers.contains(where: { $0.id == rule.login.provider }) {
                 return "\"\(rule.match)\" names the provider \"\(rule.login.provider)\", which is not in login.providers"
+            }
+            if rule.acceptsUsers, config.rules.providers.isEmpty {
+                return "\"\(rule.match)\" has token: or_user, but nobody can log in; set login.providers, or write token: required"
             }
             if tenant != nil, rule.match.contains("/") || rule.forwardAuth.endpointID.contains("/") {
                 return "\"\(rule.match)\" can only name the tenant's own endpoints; write them without a tenant"

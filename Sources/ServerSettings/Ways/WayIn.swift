@@ -63,6 +63,8 @@ package struct WayGuards: Equatable, Sendable {
 
     package var entries: [Entry] = []
     package var needsToken = false
+    /// Whether a user's login counts as that token.
+    package var acceptsUsers = false
     package var needsCertificate = false
 
     package var barriers: [Barrier] { Barrier.allCases.filter(has) }
@@ -88,6 +90,7 @@ package struct WayGuards: Equatable, Sendable {
     /// Whether they refuse everybody whom the former ones refused. In doubt, they don't.
     func keep(_ former: WayGuards) -> Bool {
         if former.needsToken, !needsToken { return false }
+        if former.needsToken, !former.acceptsUsers, acceptsUsers { return false }
         if former.needsCertificate, !needsCertificate { return false }
         return former.singleGuards.allSatisfy { single in
             entries.contains { LostGuards.keeps($0.rule, single) }

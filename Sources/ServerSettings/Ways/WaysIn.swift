@@ -74,7 +74,14 @@ package struct WaysIn {
         let tls = address.isRaw ? port?.tls : proxy.tls
         guards.needsCertificate = tls?.clientAuthorities.isEmpty == false
         guards.needsToken = !address.isRaw && needsToken(isStream: address.kind == .connect)
+        guards.acceptsUsers = guards.needsToken && acceptsUsers(at: address)
         return guards
+    }
+
+    /// A login works only at the endpoint's own hosts.
+    private func acceptsUsers(at address: WayAddress) -> Bool {
+        guard demands.acceptsUsers(among: providers), address.url != nil, !address.host.isEmpty else { return false }
+        return address.kind != .claim || demands.trusts(claimedHost: address.host, of: endpoint.name, owners)
     }
 
     private func needsToken(isStream: Bool) -> Bool {

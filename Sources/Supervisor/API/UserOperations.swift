@@ -14,6 +14,8 @@ protocol UserStore {
     func user(named name: String) -> User?
     func hasRevokedUser(named name: String) -> Bool
     func status(of user: User) -> UserStatus
+    /// The patterns of the rules that admit the user's email address, whether or not it is a user's.
+    func rules(admitting user: User) -> [String]
     /// Creates the user if necessary. Earlier invites stay valid.
     func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
     /// Ends all earlier invites.
@@ -74,7 +76,7 @@ struct UserOperations: OperationSource {
     private func list(_ call: Call<NoInput, Page<UserDocument>>) throws {
         let query = try ListQuery(call.query, states: UserDocument.State.words)
         let found = store.users.filter { user in
-            query.matches([user.name, user.note] + user.hosts, state: store.status(of: user).state(at: call.now).rawValue)
+            query.matches([user.name, user.note, user.email] + user.hosts, state: store.status(of: user).state(at: call.now).rawValue)
         }
         call.reply(query.page(found, key: { "\($0.name)!\($0.idText)" }, document: { document($0, at: call.now) }))
     }
@@ -198,7 +200,16 @@ struct UserOperations: OperationSource {
     private func revoke(_ call: Call<NoInput, DoneDocument>) throws {
         var answer = DoneDocument()
         answer.receipt.warnings = heldTokens(call.name)
-        try store.end(try user(of: call).name) { call.reply(answer, after: $0) }
+        let user = try user(of: call)
+        if let warning = warningOfLoginRules(for: user) { answer.receipt.warn(warning) }
+        try store.end(user.name) { call.reply(answer, after: $0) }
+    }
+
+    private func warningOfLoginRules(for user: User) -> String? {
+        let patterns = store.rules(admitting: user)
+        if patterns.isEmpty { return nil }
+        let shown = patterns.prefix(10).joined(separator: ", ") + (patterns.count > 10 ? " and more" : "")
+        return "\(user.email) can log in again under the rules for \(shown); close that account at the provider, or change those rules"
     }
 
     private func invite(_ call: Call<UserSettings, InviteDocument>) throws {

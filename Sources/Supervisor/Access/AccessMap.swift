@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoDocuments
 import PikoGossip
 import PikoOwners
 import PikoServerSettings
@@ -61,11 +62,24 @@ final class AccessMap {
         return facts
     }
 
-    func affinity(of name: String) -> AffinityChoice {
+    func affinity(of name: String) -> AffinityChoice { inForce(at: name).preferences.affinity ?? config.proxy.visitors.affinity }
+
+    /// The timeout and the limits that rules give the endpoint, in words. Nil without any.
+    func limitsNote(of name: String) -> String? {
+        let (listed, preferences) = inForce(at: name)
+        var merged = EndpointRule()
+        merged.timeout = preferences.timeout ?? .zero
+        merged.bodyBytesMax = listed.map(\.config.bodyBytesMax).filter { $0 > 0 }.min() ?? 0
+        merged.requestRateMax = listed.map(\.config.requestRateMax).filter { $0 > 0 }.min() ?? 0
+        let values = RuleDocument(merged, from: .rule).values
+        return values.isEmpty ? nil : "Its rules set \(values.joined(separator: ", "))."
+    }
+
+    private func inForce(at name: String) -> (rules: [PlainRule], preferences: RulePreferences) {
         let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
         let own = tenant(named: NameSearch.tenant(name)).map(ownRules) ?? []
         let listed = rules.rules(for: names, tenantRules: own, hasDomain: owners.server.hasDomain)
-        return rules.affinity(for: names, among: listed) ?? config.proxy.visitors.affinity
+        return (listed, rules.preferences(for: names, among: listed))
     }
 
     func ways(to endpoint: EndpointFacts) -> WaysIn {

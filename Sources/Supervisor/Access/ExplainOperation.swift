@@ -145,11 +145,12 @@ struct ExplainOperation: OperationSource {
 
     private func add(_ way: WayIn, of ways: WaysIn, to answer: inout Explanation) {
         answer.verdict = WayVerdict(way)
+        if let note = reporter.current.limitsNote(of: ways.endpoint.name) { answer.notes.append(note) }
         if way.closure == .closedTenant || way.closure == .closedUser {
             answer.notes.append("It would get what another owner of its name had; see piko server status problems.")
         }
         if way.guards.needsToken, ways.endpoint.tenant?.isPublic == true {
-            answer.notes.append("A public tenant has no tokens for clients, so only the operator's own tokens pass.")
+            answer.notes.append("A public tenant has no tokens for clients, so only the operator's own tokens and users with reach pass.")
         }
         guard let easiest = ways.all.easiest, easiest.closure == nil else {
             if let closure = way.closure { answer.refuse(closure.rawValue) }

@@ -16,7 +16,7 @@ enum GuardSettings {
 
     static func contains(_ key: String) -> Bool { SettingValues.isKey(key, in: sections) || endings.contains(where: key.hasSuffix) }
 
-    /// Warnings about the removed guards that `LostGuards` does not list, because they keep no visitor out.
+    /// Warnings about the changed guards that `LostGuards` does not list, because they concern no single endpoint.
     static func warnings(from old: ServerConfig, to new: ServerConfig) -> [String] {
         var found: [String] = []
         if old.admin.auth.isEnabled, !new.admin.auth.isEnabled {
@@ -28,6 +28,9 @@ enum GuardSettings {
         if agentsNeedToken(old), !agentsNeedToken(new) {
             let key = old.upstream.auth.isEnabled ? "upstream.auth" : "upstream.tenants"
             found.append("\(key): is removed, so agents need no token")
+        }
+        if let before = old.rules.providers.first?.id, let after = new.rules.providers.first?.id, before != after {
+            found.append("login.providers: \(after) is now the first, so it vouches for users and agents' visitors in place of \(before)")
         }
         return found
     }

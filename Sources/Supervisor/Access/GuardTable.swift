@@ -102,7 +102,7 @@ final class GuardTable: NodeFeature {
         readiness.settings = ServingState.Settings(
             failure: shared.failure, lacksSharedGuard: shared.failure != nil && next.contains(Self.closure), isProxyClosed: isProxyClosed)
         if readiness.state.closesEndpoints { next.insert(Self.lossClosure, at: 0) }
-        next.removeAll { !$0.entries.contains(where: \.isGuard) && $0.affinity == nil }
+        next.removeAll { !$0.hasEffect }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
         fields += contested.flatMap { tenant in (tenant.overrides?.rivals ?? [:]).keys.map { "\($0) of the tenant \(tenant.name)" } }

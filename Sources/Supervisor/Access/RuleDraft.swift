@@ -19,6 +19,7 @@ struct RuleDraft {
     let hasOlderNodes: Bool
 
     private static let bytesMax = 32_768
+    private static let noLogin = "this server has no login; set login.providers first (docs/visitors.md)"
 
     private var kept: [EndpointRule] { replaces ? [] : former.map(\.rule) }
     private var coveredTenants: Bool { former.contains { !$0.options.contains(.withoutTenant) } }
@@ -26,9 +27,10 @@ struct RuleDraft {
     func rule() throws(Refusal) -> AddedRule {
         var added = AddedRule(try guards())
         if !added.rule.isGuard, former.contains(where: \.rule.isGuard) {
-            let advice = "to change only the affinity, use piko rules add; to drop the guards, use piko rules remove"
+            let advice = "to change only its other keys, use piko rules add; to drop the guards, use piko rules remove"
             throw Refusal(.conflict, field: "match", "the rule would lose all its guards; \(advice)")
         }
+        try checkLogin(of: added.rule)
         try chooseProvider(of: &added)
         // Forgetting the flag must not close the tenants' endpoints.
         let wasWithoutTenant = !former.isEmpty && former.allSatisfy { $0.options.contains(.withoutTenant) }
@@ -55,10 +57,44 @@ struct RuleDraft {
         if let named, added.rule.hasLogin, !added.options.contains(.namesProvider) {
             found.append("the rule now follows each endpoint's login provider; to keep its own, give --provider \(named)")
         }
-        if let affinity = former.compactMap(\.rule.affinity).first, added.rule.affinity == nil {
-            found.append("the rule loses its affinity; to keep it, give --affinity \(affinity.rawValue)")
+        for (before, after) in zip(Self.values(of: former.map(\.rule)), Self.values(of: [added.rule])) where after.text == nil {
+            guard let text = before.text else { continue }
+            let flag = before.key.split(separator: "_").joined(separator: "-")
+            found.append("the rule loses its \(before.key); to keep it, give --\(flag) \(text)")
         }
         return found
+    }
+
+    /// The keys with one value. Of the limits that several nodes have written at once, the lowest counts.
+    private static func values(of rules: [EndpointRule]) -> [(key: String, text: String?)] {
+        func lowest(_ limits: [Int]) -> String? { limits.filter { $0 > 0 }.min()?.description }
+        let preferences = RulePreferences(rules)
+        return [
+            ("max_body_bytes", lowest(rules.map(\.bodyBytesMax))),
+            ("max_request_rate", lowest(rules.map(\.requestRateMax))),
+            ("timeout", preferences.timeout?.settingText),
+            ("affinity", preferences.affinity?.rawValue),
+        ]
+    }
+
+    /// The value of the key `token`, if any.
+    private func token() throws(Refusal) -> [String] {
+        let given = request.settings
+        let keepsStrictToken = kept.contains { $0.requiresToken && !$0.acceptsUsers }
+        if keepsStrictToken, given.acceptsUsers == true {
+            throw Refusal(.conflict, field: "token_or_user", "this pattern's rule admits only tokens; replace it with piko rules set")
+        }
+        if keepsStrictToken || given.requiresToken == true { return [EndpointRule.required] }
+        return given.acceptsUsers == true || kept.contains(where: \.acceptsUsers) ? [EndpointRule.orUser] : []
+    }
+
+    private func checkLogin(of rule: EndpointRule) throws(Refusal) {
+        if !rule.login.publicPaths.isEmpty, rule.login.people.isEmpty, rule.login.groups.isEmpty {
+            throw Refusal(field: "public_paths", "lifts only this rule's own login; give allow_email, allow_domain or allow_group too")
+        }
+        guard request.settings.acceptsUsers == true else { return }
+        if config.server.domain.isEmpty { throw Refusal(.conflict, field: "token_or_user", "users need server.domain; use require_token") }
+        if config.rules.providers.isEmpty { throw Refusal(.conflict, field: "token_or_user", Self.noLogin) }
     }
 
     private func guards() throws(Refusal) -> EndpointRule {
@@ -71,16 +107,22 @@ struct RuleDraft {
             throw Refusal(.conflict, field: "match", "several nodes gave it different logins at the same time; use piko rules set")
         }
         let given = request.settings
-        let needsToken = given.requiresToken == true || kept.contains(where: \.requiresToken)
-        let affinity = given.affinity ?? kept.compactMap(\.affinity).first
-        let values: [(field: String, key: String, texts: [String])] = [
+        var values: [(field: String, key: String, texts: [String])] = [
             ("match", "match", [request.match]),
             ("allow_ip", "access.allow", joined(given.addresses, addresses)),
-            ("require_token", "token", needsToken ? ["required"] : []),
+            ("require_token", "token", try token()),
             ("allow_email", "login.emails", joined(given.emails, people.flatMap(\.emails))),
             ("allow_domain", "login.email_domains", joined(given.domains, people.flatMap(\.domains))),
-            ("affinity", "affinity", affinity.map { [$0.rawValue] } ?? []),
+            ("allow_group", "login.groups", joined(given.groups, logins.flatMap(\.groups))),
+            ("public_paths", "login.public_paths", joined(given.publicPaths, logins.flatMap(\.publicPaths))),
         ]
+        let chosen: [String: String?] = [
+            "max_body_bytes": given.bodyBytesMax?.description, "max_request_rate": given.requestRateMax?.description,
+            "timeout": given.timeout, "affinity": given.affinity?.rawValue,
+        ]
+        for (key, keptText) in Self.values(of: kept) {
+            if let text = chosen[key, default: nil] ?? keptText { values.append((key, key, [text])) }
+        }
         var rule = EndpointRule()
         for (field, key, texts) in values {
             for text in texts {
@@ -97,13 +139,14 @@ struct RuleDraft {
     private func chooseProvider(of added: inout AddedRule) throws(Refusal) {
         let named = request.settings.provider
         guard added.rule.hasLogin else {
-            if named != nil { throw Refusal(field: "provider", "needs allow_email or allow_domain") }
+            if named != nil { throw Refusal(field: "provider", "needs allow_email, allow_domain or allow_group") }
             return
         }
         let providers = config.rules.providers.map(\.id)
         guard let first = providers.first else {
-            let field = added.rule.login.people.emails.isEmpty ? "allow_domain" : "allow_email"
-            throw Refusal(.conflict, field: field, "this server has no login; set login.providers first (docs/visitors.md)")
+            let people = added.rule.login.people
+            let field = people.isEmpty ? "allow_group" : people.emails.isEmpty ? "allow_domain" : "allow_email"
+            throw Refusal(.conflict, field: field, Self.noLogin)
         }
         if let named, !providers.contains(named) {
             throw Refusal(field: "provider", "\"\(named)\" is not in login.providers; use \(providers.joined(separator: " or "))")

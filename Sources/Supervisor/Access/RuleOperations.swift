@@ -25,7 +25,7 @@ struct RuleOperations: OperationSource {
         [Operation("listRules", .get("rules"), parameters: ListQuery.parameters(), "List the rules in force at this node.", run: list)]
             + Operation.withDryRun(
                 "addRule", Operation.Entrance.post, "rules", audit: "rule.add",
-                "Guard the endpoints of a pattern. If it has a rule already, its guards stay and its lists grow.", run: add)
+                "Guard the endpoints of a pattern. If it has a rule already, its other keys stay and its lists grow.", run: add)
             + Operation.withDryRun(
                 "setRule", Operation.Entrance.put, "rules/{name}", audit: "rule.set",
                 "Replace the rule of a pattern in one step, or add it.", run: set)
@@ -89,9 +89,12 @@ struct RuleOperations: OperationSource {
         let after = map(before.map, replacing: key, with: added)
 
         var answer = RuleDocument(added.rule, in: added.list)
+        let result = RuleResult(of: added.rule, in: after, before)
+        answer.result = result.sentence
         answer.receipt.isChanged = former.map(\.storedText) != [added.storedText]
         if before.endpoints.isEmpty { answer.receipt.warn("no connected endpoint matches \"\(added.rule.match)\"; check its spelling") }
         for warning in draft.warnings(about: added) { answer.receipt.warn(warning) }
+        if let warning = result.warning { answer.receipt.warn(warning) }
         if let warning = warningOfOldWorker(about: added) { answer.receipt.warn(warning) }
         if mode == .dryRun { return reporter.compare(before, with: after) { [answer] in call.reply(answer.reporting($0, of: mode)) } }
         var entry = AuditEntry(values: request.json)

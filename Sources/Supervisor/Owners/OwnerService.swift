@@ -88,6 +88,18 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func hasRevokedUser(named name: String) -> Bool { table.book.endings[name] != nil }
 
+    func rules(admitting user: User) -> [String] {
+        guard let domain = EmailList.domain(of: user.email) else { return [] }
+        func patterns(_ rules: [EndpointRule]) -> [String] {
+            rules.filter { $0.login.people.admits(email: user.email, domain: domain) && !$0.acceptsUsers }.map(\.match)
+        }
+        let added = parts.records.records(of: .rule).flatMap { GuardTable.rules(in: $0) }.map(\.rule)
+        let ofTenants = config.upstream.tenants.flatMap { tenant in patterns(tenant.endpoints).map { "\(tenant.id)/\($0)" } }
+        return Set(patterns(added + config.rules.endpoints) + ofTenants).sorted()
+    }
+
+    private func tenant(named name: String) -> TenantConfig? { config.upstream.tenants.first { $0.id == name } }
+
     func owner(ofHost host: String) -> OwnerName? { table.names.adding(leases.permitted).place(of: host).owner }
 
     func status(of user: User) -> UserStatus {
@@ -155,6 +167,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         try checkGrants(change, of: user)
         if known == nil { changes.append(OwnerRecords.create(user)) }
         if endsOthers { changes += user.invites.map { OwnerRecords.revoke(Revocation(.id, $0.id)) } }
+        if endsOthers { changes += table.book.endingSessions(of: user, at: now) }
         let expired = user.invites.filter { !$0.isOldKind && (endsOthers || $0.expiry ?? .max < now / 1_000) }
         guard user.invites.count - expired.count < User.Invite.countMax else {
             throw Refusal(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
@@ -254,6 +267,10 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     private func checkGrants(_ change: UserChange, of user: User) throws(Refusal) {
         for limit in change.newLimits(for: user) { try parts.records.roster.require(.access, for: limit.rawValue) }
+        try checkTenants(in: Set(change.reach ?? []).subtracting(user.reach).sorted())
+        if let address = change.newEmail(for: user), let other = table.book.holder(ofEmail: address, besides: user) {
+            throw Refusal(.conflict, field: "email", "\(other.name) has the address \(address); take it from that user first")
+        }
         let wanted = Owner.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
         for name in Set(wanted).subtracting(Owner.exactNames(in: user.scope)).sorted() {
             let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { leases.store.book[$0]?.endpoint.text }
@@ -266,10 +283,24 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         }
     }
 
+    private func checkTenants(in reach: [String]) throws(Refusal) {
+        for item in reach {
+            guard let name = TenantGrant.tenant(of: item) else { continue }
+            guard let tenant = tenant(named: name) else {
+                throw Refusal(field: "reach", "\"\(item)\": no tenant called \(name) is in effect; see piko tenants list")
+            }
+            guard tenant.source == .record else {
+                let advice = "only */NAME covers it, unless you adopt it with piko tenants adopt"
+                throw Refusal(field: "reach", "\"\(item)\": the tenant \(name) comes from a file; \(advice)")
+            }
+        }
+    }
+
     /// The store answers a refusal before it returns. `done` also waits a moment for the copies in the files.
     private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(Refusal) {
         var (refusal, hasReturned) = (RecordRefusal?.none, false)
-        parts.records.write(table.book.binding(changes), isBestEffort: isBestEffort) { [files] outcome in
+        let bound = table.book.binding(changes) { tenant(named: $0)?.ownerID }
+        parts.records.write(bound, isBestEffort: isBestEffort) { [files] outcome in
             if outcome.refusal != nil, !hasReturned { return refusal = outcome.refusal }
             if files.isCopying { files.refresh { done(outcome) } } else { done(outcome) }
         }

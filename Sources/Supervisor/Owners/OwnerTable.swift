@@ -31,7 +31,7 @@ final class OwnerTable: NodeFeature {
     let revocations: RevocationWatcher
     /// The endpoints that the configuration names.
     private(set) var named: OperatorEndpoints
-    /// Ended users who may have left records.
+    /// The users who may have left records.
     private var unswept: Set<UInt64> = []
     private lazy var sweeper = CallbackTimer(parts.loop) { [unowned self] in sweep() }
     private var unchecked: [UInt64] = []
@@ -67,7 +67,7 @@ final class OwnerTable: NodeFeature {
         _ = update(book.users.keys)
         closeNamesToFleets()
         for process in processes.workers { workerJoined(process) }
-        unswept = book.ended
+        unswept = book.ended.union(book.users.keys.filter(book.mayHaveLeftovers))
         sweeper.schedule(after: .zero)
     }
 
@@ -99,7 +99,7 @@ final class OwnerTable: NodeFeature {
     }
 
     func recordsChanged(_ keys: [RecordKey]) {
-        guard keys.contains(where: { OwnerRecords.kinds.contains($0.kind) }) else { return }
+        guard keys.contains(where: { OwnerRecords.kinds.contains($0.kind) || $0.kind == .tenant }) else { return }
         let changes = book.follow(keys, in: parts.records.map)
         contestedHosts = nil
         // First, so that an ended user is told the reason.
@@ -107,10 +107,11 @@ final class OwnerTable: NodeFeature {
             revocations.record(changes.revocations, isRevoked: book.isRevoked)
             revocationsChanged(changes.revocations)
         }
+        send(changes.endedSessions.map { .sessionsEnded($0.email, until: $0.until) }, to: processes.workers)
         if !changes.users.isEmpty { closeNamesToFleets() }
         FeatureUpdate.users(update(changes.users)).send(to: processes.workers.map(\.link))
         send(changes.fleets.map { .fleet($0, isPresent: book.fleets.contains($0)) }, to: processes.workers)
-        unswept.formUnion(changes.users.filter(book.ended.contains))
+        unswept.formUnion(changes.users.filter(book.mayHaveLeftovers))
         if !unswept.isEmpty, !sweeper.isScheduled { sweeper.schedule(after: .zero) }
         let granted = changes.users.compactMap { book.users[$0] }.flatMap { Owner.exactNames(in: $0.scope) }
         let rivals = Set(granted.flatMap(names.grantees).compactMap(\.user))
@@ -134,6 +135,7 @@ final class OwnerTable: NodeFeature {
     }
 
     func workerJoined(_ process: WorkerProcess) {
+        send(book.endedSessions.values.map { .sessionsEnded($0.email, until: $0.until) }, to: [process])
         let start = [UserUpdate.holdsOldInvites(holdsOldInvites), .begin].map(\.text)
         FeatureUpdate.users(start + lines.values + [UserUpdate.end.text]).send(to: [process.link])
         send(book.fleets.map { .fleet($0, isPresent: true) } + closedToFleets.map { .closedToFleets($0, true) }, to: [process])

@@ -1,7 +1,9 @@
 // Finds the endpoints that are online anywhere in the cluster, for `piko status`. A worker asks with the report path
-// `online/PATTERN PATTERN…`. A pattern is a whole name, or a prefix with `*`, which does not cover a slash.
+// `online/FILTER PATTERN PATTERN…`; the `StatusFilter` may be empty. A pattern is a whole name, or a prefix with `*`, which does not
+// cover a slash. One that starts with `*/` is for the endpoints of every tenant.
 
 import PikoBase
+import PikoConfig
 import PikoControl
 import PikoJSON
 import PikoReactor
@@ -21,16 +23,25 @@ struct OnlineSearch {
         if start.nanoseconds / 1_000_000_000 != second { (second, spent) = (start.nanoseconds / 1_000_000_000, .zero) }
         guard spent < Self.timeMax else { return .busy }
         defer { spent += SystemClock.now - start }
-        let patterns = Array(path.utf8).dropFirst(Self.path.utf8.count).split(separator: 0x20)
+        let words = Array(path.utf8).dropFirst(Self.path.utf8.count)
+        let filter = String(decoding: words.prefix { $0 != 0x20 }, as: UTF8.self)
+        let patterns = words.drop { $0 != 0x20 }.split(separator: 0x20)
         func matches(_ name: String) -> Bool {
-            patterns.contains { pattern in
-                guard pattern.last == UInt8(ascii: "*") else { return name.utf8.elementsEqual(pattern) }
-                return name.utf8.starts(with: pattern.dropLast()) && !name.utf8.dropFirst(pattern.count - 1).contains(UInt8(ascii: "/"))
-            }
+            patterns.contains { Self.matches(name[...].utf8, $0) } && StatusFilter.matches(name, filter: filter)
         }
         let local = routes.localCounts.filter { $0.count > 0 }.map(\.endpoint)
         let names = (local + routes.remote.reachableEndpoints.filter { routes.localCount($0) == 0 }).filter(matches)
         let shown = JSONValue(strings: Array(names.prefix(Self.namesMax)))
         return Report(JSONValue(fields: ["names": shown, "complete": .bool(names.count <= Self.namesMax)]))
+    }
+
+    private static func matches(_ name: Substring.UTF8View, _ pattern: ArraySlice<UInt8>) -> Bool {
+        let slash = UInt8(ascii: "/")
+        if pattern.starts(with: "*/".utf8) {
+            guard let end = name.firstIndex(of: slash) else { return false }
+            return matches(name[end...].dropFirst(), pattern.dropFirst(2))
+        }
+        guard pattern.last == UInt8(ascii: "*") else { return name.elementsEqual(pattern) }
+        return name.starts(with: pattern.dropLast()) && !name.dropFirst(pattern.count - 1).contains(slash)
     }
 }

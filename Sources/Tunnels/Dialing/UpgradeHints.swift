@@ -71,6 +71,12 @@ package enum UpgradeHints {
             proxy: "the server did not find the endpoint in the request's path: check the path of connect.url"),
         Row(400...400, ["invalid endpoint id"], "the server does not accept this endpoint name"),
         Row(400...400, "\(noUpgrades), or this port speaks TLS: try https://"),
+        Row(
+            401...401, ["you may not reach"],
+            proxy: "piko status shows what you may reach; the operator grants more with piko users change --reach"),
+        Row(
+            403...403, ["allow only HTTP"],
+            proxy: "a login or another rule of this endpoint works only for HTTP: use its URL, or ask the operator (piko explain)"),
         Row(403...503, ["user suspended", "tenant suspended"], "ask the server's operator to resume your access"),
         Row(
             404...404, ["no route or claim for this host"],

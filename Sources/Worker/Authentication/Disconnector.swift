@@ -51,6 +51,7 @@ final class Disconnector {
     func endRevoked() {
         let revoked = authentications.revoked
         if revoked.isEmpty { return }
+        recheckLogins()
         _ = endClients(Self.revoked) { connection in
             let request = connection.request
             return request.permission.map { revoked.contains($0.identity.marks, tenant: $0.tenant) } ?? false
@@ -66,10 +67,22 @@ final class Disconnector {
             guard let permission = connection.request.permission, permission.tenant.isEmpty, invites.contains(permission.identity.marks.id),
                 let endpoint = connection.request.target.endpoint
             else { return false }
-            let all = authentications
-            return !all.userPermits(permission.identity.marks, at: all.proxy) { $0.reachable?.permits(endpoint.bytes) == true }
+            return !authentications.userPermits(permission.identity.marks, at: authentications.proxy) { user in
+                guard let tenant = connection.request.target.tenant else { return user.reachable?.permits(endpoint.bytes) == true }
+                return user.tenantReach.permits(endpoint.ownBytes, ofTenant: tenant.ownerID)
+            }
         }
         _ = endAgents(.disconnected) { endpoint, _, token in invites.contains(token.id) && !authentications.mayServe(endpoint, token) }
+    }
+
+    /// Ends what runs with a session that has ended, or that no longer counts as a user's token.
+    func recheckLogins() {
+        if authentications.visitors.login == nil { return }
+        _ = endClients(Self.forbidden) { connection in
+            let request = connection.request
+            if request.userLogin?.isStillValid(at: request.target, authentications) == false { return true }
+            return request.visit?.visitor.map(authentications.users.hasEndedSession) == true
+        }
     }
 
     /// Ends the requests for hosts that belonged to nobody, and that a new user or fleet has got.

@@ -192,9 +192,9 @@ extension PortAuthentication {
     }
 
     /// Refuses a request without a token for the endpoint, as HTTP says it; the permission of one that has it. `endpoint` nil: there
-    /// is none to ask for, and a token for some is not enough.
+    /// is none to ask for, and a token for some is not enough. `target`: for a client, whose invite may reach a tenant.
     func authorise(
-        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8]?, _ all: Authentications
+        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8]?, _ all: Authentications, at target: TenantTarget? = nil
     ) throws(HTTPError) -> TokenPermission? {
         do throws(AuthenticationError) {
             guard isEnabled, let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
@@ -204,19 +204,39 @@ extension PortAuthentication {
             if users != nil, role == .client { all.sightings.note(permission.identity.marks) }
             return permission
         } catch {
-            throw refusal(error, all)
+            guard let invite = invite(reaching: target, head, bytes, all) else { throw refusal(error, all) }
+            all.sightings.note(invite.identity.marks)
+            return invite
         }
     }
 
     /// Refuses a request without any good token, whose endpoint is not known.
     @discardableResult
-    func authenticate(_ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications) throws(HTTPError) -> TokenPermission? {
+    func authenticate(_ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications, at target: TenantTarget? = nil)
+        throws(HTTPError) -> TokenPermission?
+    {
         do throws(AuthenticationError) {
             guard let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
             try all.refuseRevoked(permission)
             return permission
         } catch {
-            throw refusal(error, all)
+            guard let invite = invite(reaching: target, head, bytes, all) else { throw refusal(error, all) }
+            return invite
         }
     }
+
+    /// Asked only after these keys have refused the request, so a tenant's own tokens pay nothing for it.
+    /// Any other invite gets the refusal of these keys, which doesn't reveal whether the tenant exists.
+    @inline(never)
+    private func invite(reaching target: TenantTarget?, _ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications)
+        -> TokenPermission?
+    {
+        guard let target, !isClosed, all.tenants.hasUsers else { return nil }
+        guard let permission = try? all.proxy.permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
+        guard permission.tenantReach.permits(target.endpoint?.ownBytes, ofTenant: target.tenant.ownerID) else { return nil }
+        return all.revoked.contains(permission.identity.marks, tenant: []) ? nil : permission
+    }
 }
+
+/// The tenant that a client asks for. Nil stands for any of its endpoints.
+typealias TenantTarget = (tenant: Tenant, endpoint: Endpoint?)

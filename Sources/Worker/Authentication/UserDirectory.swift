@@ -8,6 +8,7 @@ import PikoServerSettings
 final class UserDirectory {
     var table = UserTable()
     var revoked = RevokedTokens()
+    private(set) var logins = LoginTable()
     private let places: HostPlaces
     /// The user that has each name in the map of owners.
     private var holders: [String: UInt64] = [:]
@@ -44,11 +45,14 @@ final class UserDirectory {
     /// Returns the invites whose permissions may have changed.
     func apply(_ update: UserUpdate) -> [UInt64] {
         version += 1
-        for user in table.users(touchedBy: update) where holders[user.name] == user.id {
+        for user in table.users(touchedBy: update) {
+            logins.remove(user)
+            guard holders[user.name] == user.id else { continue }
             holders[user.name] = nil
             visitorQuotas[user.name] = nil
             places.map.recorded.remove(.user(user.name))
         }
+        if case .user(let user) = update { logins.insert(user) }
         switch update {
         case .user(let user) where user.standing != .blocked:
             holders[user.name] = user.id
@@ -59,6 +63,7 @@ final class UserDirectory {
         case .closedToFleets(let word, true): closedToFleets.insert(word)
         case .closedToFleets(let word, false): closedToFleets.remove(word)
         case .revoked(let token): revoked.insert(token)
+        case .sessionsEnded(let email, let second): logins.endSessions(of: email, until: second)
         default: break
         }
         return table.apply(update)
@@ -68,6 +73,12 @@ final class UserDirectory {
     func wouldInherit(device: String) -> Bool {
         guard let word = OwnerName.firstWord(of: device), !places.map.recorded.contains(.fleet(word)) else { return false }
         return OwnerName.isCovered(word, by: closedToFleets)
+    }
+
+    /// Whether a user with the visitor's address was revoked or reset after the login.
+    func hasEndedSession(of visitor: Visitor) -> Bool {
+        guard logins.hasEndings, let login = visitor.login else { return false }
+        return logins.hasEndedSession(of: visitor.address, began: login.began)
     }
 
     func access(of token: TokenMarks) -> UserAccess? { table.access(of: token) }

@@ -54,6 +54,8 @@ struct RequestPhases {
     private(set) var target = EndpointResolver()
     /// Nil if the request needs no token, or another process has checked it.
     private(set) var permission: TokenPermission?
+    /// Set if a user's session has taken the place of that token.
+    private(set) var userLogin: UserLogin?
     /// Nil unless the endpoint's rules or a login concern the request.
     private(set) var visit: Visit?
     /// Set if a rule overrides `proxy.affinity`.
@@ -136,7 +138,12 @@ struct RequestPhases {
             let hasTurnedPrivate = all.tenants.hasUsers && wasPublic && isPrivate
             return policy?.requiresToken != true && !(hasTurnedPrivate && port.leases.kind(of: endpoint.name) == .tls)
         case .identity:
-            let hasToken = permission?.identity.terms.meets((tenant?.proxy ?? all.proxy).demands) == true
+            if let userLogin, policy?.demands.acceptsUsers(among: all.visitors.providers) == true {
+                return userLogin.isStillValid(at: target, all)
+            }
+            // A tenant's audience and issuer are for its own tokens.
+            let keys = permission?.isInvite == true ? all.proxy : tenant?.proxy ?? all.proxy
+            let hasToken = permission?.identity.terms.meets(keys.demands) == true
             return hasToken || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port)
         case .address:
             return tenant?.proxyAccess.admits(address) != false
@@ -160,6 +167,15 @@ struct RequestPhases {
     /// Whom the request's token or session stands for. Nil if another process has checked it.
     var identity: TokenIdentity? { permission?.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil) }
 
+    /// Who the visitor is. Nil for an anonymous one, and if another process has checked the request.
+    var principal: Principal? {
+        if let userLogin { return .user(userLogin.user) }
+        if permission?.isInvite == true, let name = permission?.identity.subject { return .user(name) }
+        if origin.needsAdmission, let visitor = visit?.visitor { return .login(visitor.name) }
+        guard let holder = permission?.identity.subject, !holder.isEmpty else { return nil }
+        return .token(holder)
+    }
+
     /// The endpoint whose traffic this is. The node that sent a request counts it.
     var countedEndpoint: Endpoint? { origin.isNode ? nil : target.endpoint }
 
@@ -180,6 +196,7 @@ struct RequestPhases {
         guard target.asked != nil, !hasSearchedAgain else { return false }
         (cursor, mustSearch, hasSearchedAgain, hasPaused) = (.match, true, true, false)
         visit = nil
+        userLogin = nil
         giveBack(port, withRate: true)
         return true
     }
@@ -205,7 +222,10 @@ struct RequestPhases {
         case .match:
             if mustSearch, !target.search(port, ask: { client.router.lookUp($0, for: client) }) { return .awaitAnswer }
         case .identity:
-            if origin.needsAdmission { permission = try checkToken(head, bytes, port, for: target.endpoint) }
+            guard origin.needsAdmission else { break }
+            let policy = policy(port)
+            if let policy, policy.hasOrUserRule { return try checkTokenOrUser(policy, head, bytes, port) }
+            permission = try checkToken(head, bytes, port, for: target.endpoint, policy)
         case .address:
             guard origin.needsAdmission else { break }
             // The connection may be older than the port's address lists.
@@ -290,7 +310,7 @@ struct RequestPhases {
         if port.config.passthrough.isEnabled, client.isSecure, !origin.isOurs { try ServerNames(port).checkRequest(head, bytes, target) }
         mustSearch = !origin.isOurs && !origin.isCheck && target.allowSimilar(head, port)
         // A search needs a token, unless it must first find the tenant whose keys apply.
-        if mustSearch, target.asked?.findsTenant != true { _ = try checkToken(head, bytes, port, for: nil) }
+        if mustSearch, target.asked?.findsTenant != true { try checkAnyToken(head, bytes, port) }
         return nil
     }
 
@@ -299,7 +319,7 @@ struct RequestPhases {
             try target.read(head, bytes, isOurs: isOurs, last: last, port)
         } catch {
             // Check the token first, so that errors don't leak to unauthenticated clients.
-            if !origin.isRelayed { _ = try checkToken(head, bytes, port, for: nil) }
+            if !origin.isRelayed { try checkAnyToken(head, bytes, port) }
             throw error
         }
     }
@@ -322,28 +342,50 @@ struct RequestPhases {
         return policy?.requiresToken == true || (tenant?.proxy ?? port.authentications.proxy).isEnabled
     }
 
+    /// For a request whose endpoint is not settled. Where a login may replace the token, `identity` decides alone.
+    private mutating func checkAnyToken(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) throws(HTTPError) {
+        let policy = policy(port)
+        if policy?.hasOrUserRule != true { _ = try checkToken(head, bytes, port, for: nil, policy) }
+    }
+
+    /// The session comes first, because a browser's `Authorization` is meant for the service.
+    @inline(never)
+    private mutating func checkTokenOrUser(_ policy: EndpointPolicy, _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort)
+        throws(HTTPError) -> Outcome?
+    {
+        let check = UserLoginCheck(policy, target, port, head, bytes)
+        userLogin = check?.login
+        do throws(HTTPError) {
+            permission = userLogin == nil ? try checkToken(head, bytes, port, for: target.endpoint, policy) : nil
+            return nil
+        } catch {
+            guard error.status != 429, let outcome = check?.outcome(from: origin, head, bytes) else { throw error }
+            return outcome
+        }
+    }
+
     /// Without an endpoint, any valid token passes. A failure counts against the rate of the client's address.
     private mutating func checkToken(
-        _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?
+        _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?, _ policy: EndpointPolicy?
     ) throws(HTTPError) -> TokenPermission? {
-        let policy = policy(port)
         if Self.waivesToken(policy, target.tenant, isStream: target.tcp != nil, port) { return nil }
+        let ofTenant: TenantTarget? = target.tenant.map { ($0, endpoint) }
         do throws(HTTPError) {
             if policy?.requiresToken == true, let endpoint, !tokens(port).isEnabled {
                 // A public tenant has no keys of its own.
                 let all = port.authentications
-                guard let permission = try all.proxy.authorise(head, bytes, endpoint: endpoint.bytes, all) else {
+                guard let permission = try all.proxy.authorise(head, bytes, endpoint: endpoint.bytes, all, at: ofTenant) else {
                     throw HTTPError(status: 401, reason: "missing authorization", cause: .tokenMissing, hint: "the server needs proxy.auth")
                 }
                 return permission
             }
             guard let endpoint else {
-                try tokens(port).authenticate(head, bytes, port.authentications)
+                try tokens(port).authenticate(head, bytes, port.authentications, at: ofTenant)
                 return nil
             }
             // A tenant's own tokens name its endpoints without the tenant.
             let name = target.tenant?.proxy == nil ? endpoint.bytes : endpoint.ownBytes
-            return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications)
+            return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications, at: ofTenant)
         } catch {
             try draw(addressQuota(head, bytes, port), port)
             throw error

@@ -32,11 +32,12 @@ final class OnlineQuestions {
     }
 
     /// Calls `done` once, later, and within two seconds.
-    func ask(_ patterns: [String], done: @escaping (_ names: [String], _ isComplete: Bool) -> Void) {
-        var paths = ["online/"]
+    func ask(_ patterns: [String], filter: String, done: @escaping (_ names: [String], _ isComplete: Bool) -> Void) {
+        let start = "online/" + filter
+        var paths = [start]
         // No endpoint has a longer name, or a blank in it.
         for pattern in patterns where pattern.utf8.count <= ControlLimits.endpointBytesMax + 1 && pattern.utf8.allSatisfy({ $0 > 0x20 }) {
-            if paths[paths.count - 1].utf8.count + pattern.utf8.count >= ControlLimits.reportPathBytesMax { paths.append("online/") }
+            if paths[paths.count - 1].utf8.count + pattern.utf8.count >= ControlLimits.reportPathBytesMax { paths.append(start) }
             paths[paths.count - 1] += " " + pattern
         }
         let request = next

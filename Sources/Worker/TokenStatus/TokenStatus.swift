@@ -9,6 +9,7 @@ import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
+import PikoText
 import PikoTransport
 import PikoWire
 
@@ -16,6 +17,7 @@ import PikoWire
 final class TokenStatus {
     /// Requests in a second, of one user and of all.
     private static let rateMax = (user: 10, all: 200)
+    private static let searchTarget: StaticString = "/_piko/v1/status?search="
 
     private let questions: OnlineQuestions
     private unowned let upstream: UpstreamPort
@@ -34,7 +36,18 @@ final class TokenStatus {
     }
 
     static func isAsked(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
-        head.method == .get && equals(bytes, head.originTarget, "/_piko/v1/status")
+        guard head.method == .get else { return false }
+        let target = head.originTarget
+        guard target.count >= 16, bytes[target.lowerBound + 1] == UInt8(ascii: "_") else { return false }
+        return equals(bytes, target, "/_piko/v1/status") || equals(bytes, target.prefix(searchTarget.utf8CodeUnitCount), searchTarget)
+    }
+
+    private static func filter(of head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) -> String {
+        let query = BrowserRequest.text(bytes, head.originTarget.dropFirst(searchTarget.utf8CodeUnitCount))
+        guard let filter = PercentText.decode(query), StatusFilter.problem(of: filter) == nil else {
+            throw HTTPError(status: 400, reason: "search is not a part of an endpoint's name")
+        }
+        return filter
     }
 
     /// Returns true if it will answer the request.
@@ -44,7 +57,7 @@ final class TokenStatus {
         let tenant = try all.tenants.ofAgent(agent.head, bytes, portHasKeys: all.upstream.isEnabled)
         guard let permission = try (tenant?.upstream ?? all.upstream).authenticate(agent.head, bytes, all) else { return false }
         if tenant?.access.admits(address) == false { throw TenantTable.notAllowed }
-        try answer(agent, bytes, permission, tenant, isOwner: true)
+        try answer(agent, bytes, permission, tenant, from: address, isOwner: true)
         return true
     }
 
@@ -56,42 +69,55 @@ final class TokenStatus {
         // The port's tokens learn nothing about a tenant here.
         let own = tenant?.proxy == nil ? nil : tenant
         if own?.proxyAccess.admits(address) == false { throw TenantTable.notAllowed }
-        try answer(client, bytes, permission, own, isOwner: false)
+        try answer(client, bytes, permission, own, from: address, isOwner: false)
         return true
     }
 
-    private func answer(_ connection: HTTPConnection, _ bytes: Span<UInt8>, _ permission: TokenPermission, _ tenant: Tenant?, isOwner: Bool)
-        throws(HTTPError)
-    {
+    private func answer(
+        _ connection: HTTPConnection, _ bytes: Span<UInt8>, _ permission: TokenPermission, _ tenant: Tenant?, from address: IPAddress?,
+        isOwner: Bool
+    ) throws(HTTPError) {
+        let filter = try Self.filter(of: connection.head, bytes)
         if tenant?.isSuspended == true { throw TenantTable.suspended(status: 403) }
         let prefix = String(decoding: tenant?.prefix ?? [], as: UTF8.self)
         // A tenant makes its own subjects, so it counts as one user.
         try count(prefix.isEmpty ? "\(permission.identity.marks.subject)" : prefix)
         let patterns = (permission.endpoints.names ?? ["*"]).filter { !$0.utf8.contains(EndpointName.separator) }
         let head = [UInt8](copying: bytes)
-        questions.ask(patterns.map { prefix + $0 }) { [unowned self, weak connection] names, isComplete in
+        let granted = permission.tenantReach.grants.map(\.pattern)
+        questions.ask(patterns.map { prefix + $0 } + granted, filter: filter) { [unowned self, weak connection] names, isComplete in
             // The connection may serve another request by now.
             guard let connection, connection.isRouting, connection.withHeadBytes({ [UInt8](copying: $0) }) == head else { return }
-            let permitted = Set(names).filter { permission.endpoints.permits(Array($0.utf8.dropFirst(prefix.utf8.count))) }
+            let permitted = Set(names).filter { name in
+                permission.endpoints.permits(Array(name.utf8.dropFirst(prefix.utf8.count))) || reaches(name, permission, from: address)
+            }
             let scope = permission.claims.scope
             let claimed = permitted.isEmpty || scope == ClaimScope() ? [:] : claims(permitted)
-            let rows = permitted.sorted().map { row($0, claims: claimed[$0], isOwner: isOwner) }
+            let rows = permitted.sorted().map { row($0, without: prefix, claims: claimed[$0], isOwner: isOwner) }
             let body = JSONValue(fields: [
                 "user": .string(permission.identity.subject), "expiry": permission.expiry.map { JSONValue(unsigned: $0) },
-                "endpoints": JSONValue(strings: permission.endpoints.names ?? ["*"]), "hosts": JSONValue(strings: scope.hosts),
+                "endpoints": JSONValue(strings: (permission.endpoints.names ?? ["*"]) + granted), "hosts": JSONValue(strings: scope.hosts),
                 "ports": JSONValue(strings: scope.portTexts), "online": .array(rows), "complete": .bool(isComplete),
             ]).documentBytes
             connection.respond(status: 200, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
         }
     }
 
+    /// Whether a user may visit a tenant's endpoint from that address.
+    private func reaches(_ name: String, _ permission: TokenPermission, from address: IPAddress?) -> Bool {
+        guard let tenant = upstream.authentications.tenants.named(NameSearch.tenant(name)) else { return false }
+        return tenant.proxyAccess.admits(address)
+            && permission.tenantReach.permits(Array(NameSearch.ownName(name).utf8), ofTenant: tenant.ownerID)
+    }
+
     /// A client is not told of public ports, because it could use them after its token has ended.
-    private func row(_ name: String, claims: [ClaimName]?, isOwner: Bool) -> JSONValue {
+    private func row(_ name: String, without prefix: String, claims: [ClaimName]?, isOwner: Bool) -> JSONValue {
         let endpoint = upstream.routes.endpoint(named: name)
         let url = kind(name) ?? .http == .http ? upstream.publicURL(of: endpoint) : tlsURL(of: endpoint)
         let ports = isOwner ? TunnelExposure.publicPorts(of: endpoint, kind: kind(name), claims: claims ?? [], upstream.connections) : []
         return JSONValue(fields: [
-            "name": .string(endpoint.ownName), "url": url.map { .string($0) }, "udp": kind(name) == .udp ? .bool(true) : nil,
+            "name": .string(prefix.isEmpty ? name : endpoint.ownName), "url": url.map { .string($0) },
+            "udp": kind(name) == .udp ? .bool(true) : nil,
             "claims": claims.map { JSONValue(strings: $0.sorted().map(\.text)) },
             "public_ports": ports.isEmpty ? nil : JSONValue(strings: ports),
         ])

@@ -94,6 +94,8 @@ final class EndpointPolicy {
     /// Whether a login or forward auth takes the place of the port's token.
     let waivesToken: Bool
     let requiresToken: Bool
+    /// Whether a user's login may count as that token (`UserLoginCheck`).
+    let hasOrUserRule: Bool
     let restrictsAddresses: Bool
     /// Whether an allow list keeps strangers out.
     let hasAllowList: Bool
@@ -126,9 +128,10 @@ final class EndpointPolicy {
     /// Made for the first request that brings another digest.
     var transition: RuleTransition?
 
-    init(_ rules: [PreparedRule], endpoint: String, version: Int, affinity: AffinityChoice? = nil) {
+    init(_ rules: [PreparedRule], endpoint: String, version: Int, preferences: RulePreferences = RulePreferences()) {
         let configs = rules.map(\.config)
-        self.affinity = affinity
+        affinity = preferences.affinity
+        timeout = preferences.timeout
         self.rules = rules
         self.version = version
         digest = rules.isEmpty ? "-" : Self.digest(configs.map(\.settingText))
@@ -136,13 +139,13 @@ final class EndpointPolicy {
         groupsDigest = Self.digest(configs.flatMap(\.login.groups))
         demands = RuleDemands(rules)
         requiresToken = demands.requiresToken
+        hasOrUserRule = demands.hasOrUserRule
         restrictsAddresses = rules.contains { !$0.access.isOpen }
         hasAllowList = rules.contains { $0.access.allow.isRestrictive }
         waivesToken = demands.waivesToken
         needsHTTP = demands.needsHTTP
         pinsClient = configs.contains { $0.hasForwardAuth || $0.requestRateMax > 0 }
         bodyBytesMax = configs.map(\.bodyBytesMax).filter { $0 > 0 }.min()
-        timeout = configs.map(\.timeout).first { $0 > .zero }
         ruledTrace = TraceFields(among: rules.flatMap(\.request.dropped))
         // A tracestate means nothing without its traceparent.
         let orphans = ruledTrace.contains(.parent) ? [FieldEdits.name("tracestate")] : []

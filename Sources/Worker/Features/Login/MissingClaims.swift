@@ -10,7 +10,8 @@ enum MissingClaims {
         let refusing = policy.rules.filter { $0.hasLogin && !$0.admits(visitor) }.map(\.config.login)
         var found: [String] = []
         // Without a rule, an agent has asked for the login, and agents decide by the address.
-        if let problem = details.emailProblem, policy.provider == nil || refusing.contains(where: { !$0.people.isEmpty }) {
+        let needsAddress = policy.provider == nil || policy.hasOrUserRule || refusing.contains { !$0.people.isEmpty }
+        if let problem = details.emailProblem, needsAddress {
             found.append(advice(for: problem))
         }
         if details.lacksGroupsClaim, refusing.contains(where: { !$0.groups.isEmpty }) {

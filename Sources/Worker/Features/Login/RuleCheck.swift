@@ -30,7 +30,7 @@ struct RuleCheck {
     private static let notHTTP = HTTPError(status: 403, reason: "the endpoint's rules allow only HTTP", cause: .wrongKind)
     private static let loginRequired = HTTPError(
         status: 401, reason: "login required", cause: .loginRequired, hint: "open the site in a browser to log in")
-    private static let crossOrigin = HTTPError(status: 403, reason: "request from another origin", cause: .crossOrigin)
+    static let crossOrigin = HTTPError(status: 403, reason: "request from another origin", cause: .crossOrigin)
     private static let noProvider = HTTPError(status: 503, reason: "login is not configured", cause: .loginUnavailable)
     private static let twoProviders = HTTPError(
         status: 503, reason: "the endpoint's rules name two providers", cause: .loginUnavailable,
@@ -194,7 +194,7 @@ struct RuleCheck {
         return rule.isPublic(path: Array([UInt8](copying: sent.span).prefix { $0 != UInt8(ascii: "?") }))
     }
 
-    private func demandLogin(_ provider: String?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
+    func demandLogin(_ provider: String?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
         guard let login, let provider = login.provider(named: provider) else { return .refuse(Self.noProvider) }
         // The page asks for a reload, which must not send another site's form with the visitor's session.
         if head.method == .post, ErrorPage.isWanted(head, bytes), !BrowserRequest.isCrossOrigin(head, bytes) {
@@ -204,7 +204,7 @@ struct RuleCheck {
         return .answer(LoginSteps(login, port).begin(head, bytes, target, provider: provider))
     }
 
-    private func deny(_ visitor: Visitor, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
+    func deny(_ visitor: Visitor, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
         ErrorPage.isWanted(head, bytes)
             ? .answer(LoginPage.denied(visitor)) : .refuse(HTTPError(status: 403, reason: "visitor not allowed", cause: .loginDenied))
     }

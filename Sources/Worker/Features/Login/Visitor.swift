@@ -13,7 +13,7 @@ final class Visitor {
     /// The field lines that tell the service.
     let lines: [UInt8]
     /// The `mark` and `terms` of the provider at the login. Sessions of version 0.4.0 have no terms.
-    fileprivate(set) var login: (provider: String, terms: String?)?
+    fileprivate(set) var login: (provider: String, terms: String?, began: UInt64)?
 
     init(subject: String, email: String, domain: String, groups: [String] = []) {
         self.subject = subject
@@ -24,6 +24,9 @@ final class Visitor {
     }
 
     var name: String { email.isEmpty ? subject : email }
+
+    /// The email address as users' records have it.
+    private(set) lazy var address = email.lowercased()
 
     /// For the access log and `disconnect`, as if the visitor had a token with this `sub`.
     private(set) lazy var identity = TokenIdentity(marks: marks[0], subject: String(name.prefix(TokenIdentity.textBytesMax)))
@@ -66,7 +69,7 @@ final class Session {
         self.began = began
         self.groupsDigest = groupsDigest
         self.visitor = visitor
-        visitor.login = (provider, terms)
+        visitor.login = (provider, terms, began)
     }
 
     func verdict(of policy: EndpointPolicy) -> Bool? { verdicts.last { $0.policy === policy }?.isAdmitted }

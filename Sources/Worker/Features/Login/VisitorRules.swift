@@ -83,7 +83,8 @@ final class VisitorRules {
     /// `name`: the whole name.
     func policy(named name: String) -> EndpointPolicy {
         let rules = rules(of: name)
-        return EndpointPolicy(rules, endpoint: name, version: version, affinity: ruleSet.affinity(for: names(of: name), among: rules))
+        let preferences = ruleSet.preferences(for: names(of: name), among: rules)
+        return EndpointPolicy(rules, endpoint: name, version: version, preferences: preferences)
     }
 
     func rules(of name: String) -> [PreparedRule] { rules(of: name, tenants.named(NameSearch.tenant(name)), in: ruleSet) }

@@ -1,0 +1,42 @@
+// What the visitors of a rule's endpoints need once it applies beside all other guards. Does no I/O.
+
+import PikoBase
+import PikoDocuments
+import PikoServerSettings
+
+/// Asks `WaysIn` about a few endpoints of the rule.
+struct RuleResult {
+    private let rule: EndpointRule
+    private let map: AccessMap
+    private let ways: [(endpoint: String, easiest: WayIn)]
+
+    private static let examplesMax = 16
+
+    /// `map`: with the rule. An exact name needs no agent.
+    init(of rule: EndpointRule, in map: AccessMap, _ before: AccessReporter.Baseline) {
+        self.rule = rule
+        self.map = map
+        let isOfflineName = before.endpoints.isEmpty && !rule.match.contains("*")
+        let examples = isOfflineName ? [rule.match] : before.endpoints.prefix(Self.examplesMax).sorted()
+        ways = examples.compactMap { name in
+            var facts = map.facts(of: name, before.offers)
+            if isOfflineName { facts.kind = nil }
+            return map.ways(to: facts).all.easiest.map { (name, $0) }
+        }
+    }
+
+    /// For the first of them.
+    var sentence: String? {
+        guard let (endpoint, way) = ways.first else { return nil }
+        return (["\(endpoint):", WayVerdict(way).summary] + [map.limitsNote(of: endpoint)].compactMap(\.self)).joined(separator: " ")
+    }
+
+    /// Set if the rule asks for a login where no browser gets that far.
+    var warning: String? {
+        guard rule.hasLogin, !rule.requiresToken else { return nil }
+        guard let endpoint = ways.first(where: { $0.easiest.guards.needsToken && !$0.easiest.guards.acceptsUsers })?.endpoint else {
+            return nil
+        }
+        return "\(endpoint) also needs a token, which browsers can't send; to accept a user's login in its place, add --token-or-user"
+    }
+}
