@@ -126,8 +126,9 @@ let package = Package(
         library("Fleet", ["JSON", "Text"]),
         library("Control", ["Base", "Fleet", "JSON", "Memory", "Text"]),
         library("Config", ["Base", "Text"]),
-        library("ServerSettings", ["Base", "Config", "JSON", "Memory", "Text"]),
-        library("NodeState", ["Config", "Crypto", "JSON", "Memory", "Reactor", "ServerSettings", "Text"]),
+        library("Migrations", ["Base", "Crypto", "JSON", "Text"]),
+        library("ServerSettings", ["Base", "Config", "JSON", "Memory", "Migrations", "Text"]),
+        library("NodeState", ["Config", "Crypto", "JSON", "Memory", "Migrations", "Reactor", "ServerSettings", "Text"]),
         library("HelperJobs", ["Base", "Config", "JSON", "ServerSettings", "Text"]),
         library("Documents", ["Base", "Config", "HelperJobs", "JSON", "ServerSettings", "Telemetry", "Text"]),
         library("Telemetry", ["Base", "JSON", "Memory", "Text"]),
@@ -143,7 +144,10 @@ let package = Package(
         library("Tunnels", ["Base", "Config", "Crypto", "JSON", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Wire"]),
         library(
             "Owners",
-            ["Authentication", "Base", "Config", "Crypto", "Documents", "Gossip", "JSON", "Reactor", "Records", "ServerSettings", "Text"]),
+            [
+                "Authentication", "Base", "Config", "Crypto", "Documents", "Gossip", "JSON", "Migrations", "Reactor", "Records",
+                "ServerSettings", "Text",
+            ]),
         library(
             "Helpers",
             [
@@ -157,7 +161,7 @@ let package = Package(
             "Supervisor",
             [
                 "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory",
-                "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+                "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
             ]),
         program(
             "Worker",
@@ -180,8 +184,8 @@ let package = Package(
         program(
             "CLI",
             [
-                "Authentication", "Base", "Config", "Crypto", "Documents", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState",
-                "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text", "Transport", "Tunnels", "Wire",
+                "Authentication", "Base", "Config", "Crypto", "Documents", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "Migrations",
+                "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text", "Transport", "Tunnels", "Wire",
             ]),
         program("DemoService", ["Base", "Memory", "Reactor", "Wire"]),
 
@@ -217,7 +221,7 @@ let package = Package(
             "SupervisorTests",
             [
                 "Agent", "Authentication", "Base", "Config", "Control", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory",
-                "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
+                "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
             ]),
         tests(
             "WorkerTests",

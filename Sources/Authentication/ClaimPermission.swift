@@ -1,6 +1,6 @@
 // Which hosts and ports a token lets its agent claim: `piko.hosts`, `piko.ports` and `piko.max_claims`.
 //
-// Released servers ignore these members, and would refuse an unknown one in `piko.limits`. A member of the wrong type permits nothing.
+// A member of the wrong type permits nothing.
 
 public import PikoBase
 import PikoJSON

@@ -5,4 +5,6 @@
 public enum BuildInfo {
     /// The version that `--version` prints and that the programs exchange when they meet.
     public static let version = "0.12.0"
+    /// The only earlier release that this one runs beside.
+    public static let previousVersion = "0.11.0"
 }

@@ -87,7 +87,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
 
     case overloaded = 50
 
-    // Only in an agent's own log. Nodes of 0.10.0 don't know it.
+    // Only in an agent's own log.
 
     case tunnelLost = 51
 

@@ -63,15 +63,17 @@ enum ControlCommand {
         for path in paths(config, ProgramEnvironment.variables) {
             let questioner = try Questioner(within: time)
             let answer: (bytes: [UInt8], peer: ServerUser?)
-            do throws(SystemError) {
-                answer = try questioner.call(line(command, members), at: path)
-            } catch {
+            do {
+                answer = try call(command, members, at: path, questioner)
+            } catch let error as SystemError {
                 failures.append("\(path): \(error)")
                 if error.code == ETIMEDOUT { advice = "A change may still take effect. Look for a slow disk with piko server status problems." }
                 continue
+            } catch {
+                throw CommandFailure("piko: \(path): \((error as? CommandFailure)?.message ?? "\(error)")")
             }
             do throws(CommandFailure) {
-                return (try result(of: answer.bytes, isUpgrade: command == "upgrade"), answer.peer)
+                return (try result(of: answer.bytes), answer.peer)
             } catch {
                 throw CommandFailure("piko: \(path): \(error.message)")
             }
@@ -108,19 +110,30 @@ enum ControlCommand {
         try Questioner(within: time).ask(line(command, members), at: path)
     }
 
-    /// Nil if no server listens there, or it is too old for the command. Every other failure is thrown.
+    /// Nil if no server listens there. Every other failure is thrown.
     static func answerIfServed(_ command: String, _ members: [JSONMember], at path: String) throws(CommandFailure) -> JSONValue? {
         let questioner = try Questioner(within: changeTimeMax)
         do {
-            let bytes = try questioner.call(line(command, members), at: path).bytes
+            let bytes = try call(command, members, at: path, questioner).bytes
             if bytes.isEmpty { throw CommandFailure("the server closed the connection") }
             return try result(of: bytes)
         } catch {
             if let code = (error as? SystemError)?.code, code == ENOENT || code == ECONNREFUSED { return nil }
             let reason = (error as? CommandFailure)?.message ?? "\(error)"
-            if reason.hasPrefix("unknown command") { return nil }
             throw CommandFailure("\(path): \(reason)")
         }
+    }
+
+    /// Before a change, it makes sure that the server understands this release's commands.
+    private static func call(_ command: String, _ members: [JSONMember], at path: String, _ questioner: Questioner) throws
+        -> (bytes: [UInt8], peer: ServerUser?)
+    {
+        let isReading = members.contains { $0.name == "method" && $0.value == .string("GET") }
+        if !isReading, !ServerRelease.commandsForAnyRelease.contains(command) {
+            let info = try result(of: try questioner.call(line("info", []), at: path).bytes)
+            try ServerRelease.check(info["version"]?.string)
+        }
+        return try questioner.call(line(command, members), at: path)
     }
 
     private static func line(_ command: String, _ members: [JSONMember]) -> [UInt8] {
@@ -140,7 +153,7 @@ enum ControlCommand {
     }
 
     /// What an answer says.
-    static func result(of bytes: [UInt8], isUpgrade: Bool = false) throws(CommandFailure) -> JSONValue {
+    static func result(of bytes: [UInt8]) throws(CommandFailure) -> JSONValue {
         let answer: JSONValue
         do throws(JSONError) {
             answer = try JSONValue.parse(bytes.span, bytesMax: Questioner.answerBytesMax)
@@ -149,10 +162,6 @@ enum ControlCommand {
         }
         if let error = answer["error"]?.string { throw CommandFailure(error) }
         guard case .object = answer else { throw CommandFailure("the answer is not an object") }
-        // A server up to 0.9.0 hands every waiting command over to the next program, which answers them all like `upgrade`.
-        guard isUpgrade || answer["from_version"] == nil else {
-            throw CommandFailure("interrupted by an upgrade, so the command may or may not have taken effect; run it again")
-        }
         return answer
     }
 }

@@ -11,8 +11,7 @@ enum DisconnectCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         var answer = DisconnectAnswer(try ClusterCommands.ask("disconnect", invocation, .object(invocation.disconnected)))
         let warnings = answer.warnings.take() ?? []
-        // A server of version 0.7.0 gives no reason.
-        let failures = answer.failures.take() ?? ["a worker may have left its connections open; restart this node"]
+        let failures = answer.failures.take() ?? []
         guard Output.print(YAML.write(JSONAsYAML.convert(answer.json, isSorted: false))) else { return 1 }
         for warning in warnings { Output.complain("warning: \(VisibleText.escaping(warning))\n") }
         if answer.isComplete { return 0 }

@@ -73,7 +73,7 @@ enum HealthCommands {
             var reports = NodeReports()
             reports.node = node
             reports.endpoints = (endpoints.array ?? []).map { EndpointEntry($0) }
-            // Older nodes lack this route.
+            // The other reports are of use without it.
             if let problems = try? ClusterNodes.get(problemsPath, from: node, config) { reports.read(problems) }
             do throws(CommandFailure) {
                 reports.read(try ClusterNodes.get(failuresPath, from: node, config))

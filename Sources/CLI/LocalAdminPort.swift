@@ -22,10 +22,7 @@ enum LocalAdminPort {
         guard [config.url.host, "127.0.0.1", "::1"].contains(local.url.host) else { return nil }
         let path = "/status/node"
         if (try? Questioner(within: .seconds(2)).get(path, from: config.url, secure: nil))?.status == 200 { return nil }
-        // An older server has no reports at its socket. The port's refusal then says more.
-        var trial = StatusConfig()
-        trial.controlSocket = local.socket
-        return (try? StatusCommand.get(path, trial)) == nil ? nil : local.socket
+        return local.socket
     }
 
     private static func namesNoServer(_ config: StatusConfig, _ invocation: Invocation) -> Bool {

@@ -53,6 +53,7 @@ enum ServerCheck {
         let overlaps = OwnerMap.mistakes(of: config, beside: owners.book.held)
         guard overlaps.isEmpty else { throw CommandFailure(overlaps.map { ConfigError($0).description }.joined(separator: "\n")) }
         let folder = config.server.stateFolder(environment: environment)
+        if let problem = FolderFormat.problem(of: folder) { throw CommandFailure(ConfigError(problem).description) }
         // A folder that this user can't enter gets a warning below.
         let accessProblem = StateFolderAccess.problem(of: folder)
         if accessProblem == nil {

@@ -6,11 +6,8 @@ public import PikoMemory
 
 /// Every bound of the protocol.
 public enum ControlLimits {
-    /// The protocol's version, and the oldest that workers from before an upgrade may speak: the one of the first release.
+    /// The protocol's version.
     public static let protocolVersion: UInt32 = 8
-    public static let protocolVersionMin: UInt32 = 6
-    /// The first version whose workers can apply a new configuration while they run.
-    public static let settingsVersion: UInt32 = 7
     /// Bytes of type, flags and length.
     public static let headerBytes = 8
     /// A whole message, header included. The kernel refuses SEQPACKET messages over some 200 KiB.
@@ -23,8 +20,6 @@ public enum ControlLimits {
     public static let versionBytesMax = 64
     /// Settings in `configure`.
     public static let settingsMax = 8_192
-    /// The same for a worker that has not announced `manySettings`.
-    public static let olderSettingsMax = 2_048
     /// Bytes of a setting's key.
     public static let keyBytesMax = 256
     /// Bytes of a setting's value.

@@ -22,10 +22,9 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case agentNotice = 33
     /// In `agentLeft`: the message only names a node that the sender could not reach.
     case failedPath = 35
-    /// Never sent. A worker that knows this field takes up to `ControlLimits.settingsMax` settings.
+    /// Never sent. The previous release gives many settings only to a worker that announces it.
     case manySettings = 8
-    /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes. A worker that
-    /// knows this field also skips settings that it doesn't know.
+    /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes.
     case hostRoutes = 9
     /// In `registered`: how many other tunnels in the cluster serve the endpoint. Left out if there are none.
     case otherTunnels = 28
@@ -36,12 +35,12 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case stranded = 36
     /// In `routes`, without a value: the endpoint's last agent was at another node that was draining or stopping.
     case lostInDrain = 37
-    /// In `routes`: a `ListenerList`. A worker that knows this field also reads the key `affinity` of a rule.
+    /// In `routes`: a `ListenerList`.
     case listeners = 58
     /// In `unregister`: the number of the session, if its listener has said that it stops. A worker that knows this field also reads full
     /// listener numbers (`AgentRegion.allowsFullListeners`).
     case stoppedSession = 59
-    /// A `LoginQuestion` or `LoginAnswer`, in `login`. A worker that knows this field enforces the rules for endpoints.
+    /// A `LoginQuestion` or `LoginAnswer`, in `login`.
     case login = 16
     /// `InventoryUpdate`s, in `FeatureRequest.inventory`.
     case inventory = 22
@@ -61,7 +60,7 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case adminKeys = 41
     /// `UserUpdate`s, in `users`.
     case users = 44
-    /// Lines of `GuardList`s, in `users`. A worker that knows this field also takes single revocations as `UserUpdate`s.
+    /// Lines of `GuardList`s, in `users`.
     case guards = 45
     /// In `users`, from a worker: the ID of a user whose client it has admitted.
     case userSeen = 47
@@ -69,7 +68,7 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case tunnelEnd = 48
 }
 
-/// The fields that a process has announced. Processes with protocol 6 or 7 announce none.
+/// The fields that a process has announced.
 public struct ControlFeatures: OptionSet, Sendable {
     public let rawValue: UInt64
 

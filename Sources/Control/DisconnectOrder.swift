@@ -15,7 +15,7 @@ public struct DisconnectOrder: Equatable, Sendable {
     public var id: UInt64 = 0
     /// The agent's number, as people see it; empty: any.
     public var agent = ""
-    /// Only what came with a token or a login. Versions before 0.7.0 ignore such an order.
+    /// Only what came with a token or a login.
     public var needsCredential = false
 
     public init(number: UInt64) { self.number = number }

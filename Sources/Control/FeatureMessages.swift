@@ -42,8 +42,6 @@ public enum FeatureUpdate: Equatable, Sendable {
 /// What the supervisor's ledger says about a device's proof.
 public enum ProofVerdict: UInt16, Sendable {
     case firstUse = 200
-    /// The answer of version 0.3.0.
-    case noLedger = 404
     case replayed = 409
 }
 

@@ -61,7 +61,7 @@ public struct ListenerList: Equatable, Sendable {
     public static let sessionsMax = 256
 
     public let sessions: [ListenerSession]
-    /// False if some sessions may be missing: a node of an older version has the endpoint, or there are too many.
+    /// False if some sessions are missing, because there are too many.
     public let isComplete: Bool
 
     public init(_ sessions: [ListenerSession], isComplete: Bool) {

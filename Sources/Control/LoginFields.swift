@@ -1,5 +1,5 @@
 // The values of the tagged field `login`: a worker's question about a login, and the supervisor's answer. Each starts with a line of
-// words. Version 0.3.0 ignores further lines.
+// words. Unknown lines are ignored.
 
 /// A worker names a configured provider, never a URL.
 public struct LoginQuestion: Equatable, Sendable {

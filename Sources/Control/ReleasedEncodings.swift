@@ -1,4 +1,4 @@
-// Wire forms that released processes depend on. Many put a meaning into a message that was made for something else, and only this file
+// The wire forms of the features' messages. Many put a meaning into a message that was made for something else, and only this file
 // knows that. Do not add more of those: a new message gets its own type and a `ControlField` that announces it.
 
 import PikoBase

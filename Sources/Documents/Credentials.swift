@@ -36,8 +36,8 @@ package struct AccessDocument: Document {
         fields.map("may_change", &mayChange)
         fields.map("author", &author, "The caller's name in the audit log.")
         fields.map("node", &node)
-        fields.optional("version", &version, "The node's version. Missing before 0.5.0.")
-        fields.optional("server", &server, "How the node is set up. Missing up to 0.7.0.")
+        fields.optional("version", &version, "The node's version.")
+        fields.optional("server", &server, "How the node is set up.")
     }
 }
 

@@ -204,7 +204,7 @@ package struct Explanation: Document {
 /// A worker's answer to an `ExplainQuestion`: where the URL leads.
 package struct ResolvedURL: Document {
     package var explanation = Explanation()
-    /// Nil if it leads nowhere. A worker of version 0.5.0 sends none either, and judges the guards itself.
+    /// Nil if it leads nowhere.
     package var scheme: WayAddress.Scheme?
     package var host = ""
     package var isExtraPort = false

@@ -82,6 +82,6 @@ package struct UsageDocument: Document {
         figures.map(&fields)
         fields.map("counted_nodes", &countedNodes)
         fields.map(
-            "stopped_nodes", &stoppedNodes, "Nodes that have shut down. Their share counts if they ran 0.5.0 or later with a cluster key.")
+            "stopped_nodes", &stoppedNodes, "Nodes that have shut down. Their share counts if the cluster has a key.")
     }
 }

@@ -153,7 +153,7 @@ package struct InviteDocument: ChangeAnswer {
     package mutating func map(_ fields: inout Fields) {
         fields.map("token", &token, "Shown only once.")
         fields.map("command", &command, "The piko login command for the user.")
-        fields.optional("env", &environmentLine, "The same login as a PIKO_LOGIN line. Missing up to 0.7.0.")
+        fields.optional("env", &environmentLine, "The same login as a PIKO_LOGIN line.")
         fields.map("jti", &id)
         fields.map("expires", &expires)
         receipt.map(&fields)

@@ -1,7 +1,7 @@
 // Jobs that have one answer. The supervisor starts `piko WORD ARGUMENT… MILLISECONDS USER`. The helper writes a status byte to
 // descriptor 3, followed by its result or an error message, and exits.
 //
-// The supervisor starts whichever `piko` is installed, so both sides must also understand the other's released versions.
+// The supervisor starts whichever `piko` is installed, so both sides must also understand the release before and after them.
 
 package protocol HelperJob {
     static var word: String { get }

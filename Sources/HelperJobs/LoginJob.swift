@@ -1,5 +1,5 @@
 // The job of talking to a login provider, and its result. The result's first line is the authorization URL or a `LoginIdentity`.
-// A second line has the `LoginDetails`. Version 0.3.0 knows neither that line nor the job's options.
+// A second line has the `LoginDetails`.
 
 import PikoJSON
 package import PikoServerSettings
@@ -21,7 +21,6 @@ package struct LoginJob: HelperJob, Equatable, Sendable {
     package var nonce = ""
     /// The only groups to report. Nil: all.
     package var groups: [String]?
-    package private(set) var wantsDetails = true
 
     package init(_ provider: LoginProvider, callbackURL: String) {
         self.provider = provider
@@ -46,7 +45,6 @@ package struct LoginJob: HelperJob, Equatable, Sendable {
         provider.trustsEmail = words[4] == "true"
         (callbackURL, code, verifier, nonce) = (words[5], words[6], words[7], words[8])
         let options = json(environment[Self.optionsVariable] ?? "")
-        wantsDetails = options != .null
         provider.rootAuthorities = options.text("root_cas")
         provider.trustsUnverifiedEmail = options["trust_unverified_email"] == .bool(true)
         groups = options["groups"]?.array?.compactMap(\.string)

@@ -46,7 +46,7 @@ final class WebClient {
         }
     }
 
-    /// A direct connection is the second choice. Version 0.3.0 ignored HTTPS_PROXY, so NO_PROXY may lack an internal service.
+    /// A direct connection is the second choice. NO_PROXY may lack an internal service.
     private func connect(_ client: BlockingClient, to server: ServerURL, within time: Duration) throws(RequestFailure) -> Channel {
         let tls = try trust()
         do throws(RequestFailure) {

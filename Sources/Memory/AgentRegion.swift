@@ -66,7 +66,7 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
 
     // MARK: Short listener numbers
 
-    /// Version 0.11.0 states `checksVisitors` by setting these bits of the listener's number, which leaves it eight.
+    /// The previous release states `checksVisitors` by setting these bits of the listener's number, which leaves it eight.
     private static let shortMark: UInt32 = 0x3f_ff00
 
     private static func isShort(_ listener: UInt32) -> Bool { listener & shortMark == shortMark }
@@ -78,7 +78,7 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
         return one | shortMark == other || other | shortMark == one
     }
 
-    /// The traits as version 0.11.0 reads them.
+    /// The traits as the previous release reads them.
     var shortForm: UInt32 {
         let bits = UInt32(truncatingIfNeeded: rawValue)
         return checksVisitors ? bits | Self.shortMark << Self.listenerShift : bits
@@ -282,7 +282,7 @@ public final class AgentRegion {
         let traits = AgentTraits(shortForm: UInt32(unsafe words(place.slot)[Word.worker].load(ordering: .acquiring) >> 32))
         guard traits.checksVisitors else { return traits }
         let noted = unsafe journal(Self.supervisorSlab, place.slot).pointee.load(ordering: .relaxed)
-        // A worker of 0.11.0 notes nothing when it claims a slot.
+        // A worker of the previous release notes nothing when it claims a slot.
         guard noted >> 32 == place.agent >> 32 else { return traits }
         return traits.with(listener: UInt32(truncatingIfNeeded: noted))
     }

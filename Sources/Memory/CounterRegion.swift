@@ -10,7 +10,7 @@
 //  - a table of `rows` rows (a power of two) and one more, for series that are known only when they happen: word 0 of a row
 //    is its key, 0 while the row is free, and `columns` words of numbers follow. A key whose row can't be had, because the
 //    table is full, is counted in the last row, whose key is `CounterRegion.otherKey`;
-//  - more slots, up to the end of the page. Versions up to 0.3.0 leave these words alone, so a running node gains them by an upgrade.
+//  - more slots, up to the end of the page. No release uses these words otherwise, so a running node gains them by an upgrade.
 //
 // The layout is written in front of the slabs, so that a newer binary reads an older one's memory: slots and columns that
 // it does not find there count as zero. Everything is read from that header once, and checked against the region's size:
@@ -62,7 +62,7 @@ public enum CounterRegionError: Error, Equatable {
 
 /// The sum of all slabs at one moment.
 public struct CounterSnapshot: Sendable {
-    /// The fixed slots. May be shorter than the reader's own layout, when an older program wrote the region.
+    /// The fixed slots. May be shorter than the reader's own layout, because the region dates from the node's start.
     public var fixed: [UInt64]
     /// The labelled series in order of their keys; `otherKey` comes last.
     public var rows: [(key: UInt64, columns: [UInt64])]

@@ -109,7 +109,7 @@ public final class TrafficRegion {
         unsafe header[0].store(Self.magic, ordering: .releasing)
     }
 
-    /// What another process laid out there; nil: nothing, as in the memory of an older program.
+    /// What another process laid out there; nil: nothing, as in the memory of a node that was started long ago.
     public init?(opening region: SharedRegion, at offset: Int) {
         guard offset % 8 == 0, region.byteCount - offset >= Self.headerWords * 8 else { return nil }
         let header = unsafe region.words(from: offset / 8, count: Self.headerWords)

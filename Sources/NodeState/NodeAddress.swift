@@ -5,7 +5,7 @@ package import PikoReactor
 
 /// A node's gossip address.
 package struct NodeAddress: Equatable, Sendable {
-    /// Who chose the address that the node listens on. Version 0.4.0 did not note that.
+    /// Who chose the address that the node listens on. A state folder may lack the note.
     package enum Origin: String, Sendable {
         case named
         /// Each start asks the routing table again.

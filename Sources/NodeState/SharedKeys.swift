@@ -51,7 +51,7 @@ package enum SharedKeys {
         return shared
     }
 
-    /// Version 0.11.0 would open private tenants at an SNI port that does not name its tenants.
+    /// The previous release would open private tenants at an SNI port that does not name its tenants.
     private static func namingPortTenants(_ values: SettingValues) -> SettingValues {
         var named = values
         for key in values.texts.keys where key.hasSuffix(".route") && values[key] == PortRoute.sni.rawValue {

@@ -1,4 +1,4 @@
-// Turns a node's `invites/` and `revoked.yaml` into records. Version 0.3.0 writes these files, and so does `piko server invite` while the
+// Turns a node's `invites/` and `revoked.yaml` into records. `piko server invite` writes these files while the
 // server is stopped. Pure.
 
 import PikoAuthentication
@@ -28,7 +28,6 @@ public struct FileImport: Equatable {
     public var isFresh: Bool
     /// The ID of this node's list. The node's own ID may change with each start.
     private let file: UInt64
-    private var invites: Set<String> = []
     private var lines: Set<Revocation> = []
 
     public init(isFresh: Bool, file: UInt64) { (self.isFresh, self.file) = (isFresh, file) }
@@ -38,22 +37,20 @@ public struct FileImport: Equatable {
         else { return nil }
         self.file = file
         isFresh = json["fresh"] == .bool(true)
-        invites = Set(json["invites"]?.allStrings ?? [])
         lines = Set((json["lines"]?.allStrings ?? []).compactMap(Revocation.init(recordName:)))
     }
 
     public var stored: [UInt8] {
         JSONValue(fields: [
-            "fresh": .bool(isFresh), "file": .string(String(file, radix: 16)), "invites": JSONValue(strings: invites.sorted()),
+            "fresh": .bool(isFresh), "file": .string(String(file, radix: 16)),
             "lines": JSONValue(strings: lines.map(\.recordName).sorted()),
         ]).documentBytes
     }
 
     /// The revocations in the files. Write them before you ask for the invites.
     public mutating func revocations(_ text: RevocationText, _ files: [String: Invited], _ book: OwnerBook, now: UInt64) -> [RecordChange] {
-        let (own, present) = (Set(text.own), Set(files.values.flatMap(\.ids)))
-        // The command of version 0.3.0 lists the IDs and removes their file.
-        let endedIDs = text.ended.map(\.value) + invites.subtracting(present).filter { own.contains(Revocation(.id, $0)) }
+        let own = Set(text.own)
+        let endedIDs = text.ended.map(\.value)
         let names = Set(endedIDs.compactMap { book.invites[$0].flatMap { book.users[$0]?.name } })
         // A file that exists again holds a later invite.
         var changes = names.sorted().flatMap { book.ending($0, at: files[$0].map { max($0.modified, 1) - 1 } ?? now) }
@@ -68,7 +65,7 @@ public struct FileImport: Equatable {
             let listers = (book.listed[entry] ?? []).filter { $0 == file || $0 == Self.unknownFile || text.withdrawn.contains(entry) }
             changes += listers.map { OwnerRecords.list(entry, in: $0, isListed: false) }
         }
-        (invites, lines) = (present, Set(shared))
+        lines = Set(shared)
         return changes
     }
 
@@ -79,7 +76,7 @@ public struct FileImport: Equatable {
             let ids = Set(file.ids).filter { book.invites[$0] == nil && User.Invite.isValid(id: $0, of: name) }
             if ids.isEmpty { continue }
             let ending = book.endings[name]
-            // An ending also covers the earlier invites of a node that was still on version 0.3.0.
+            // An ending also covers the earlier invites in another node's files.
             let known = ending.flatMap { $0.time >= file.modified ? $0.user : nil } ?? book.users(named: name).first?.id
             // Every node that imports this name arrives at the same user.
             var id = known ?? TokenDigest.id(Array("imported \(name)".utf8))

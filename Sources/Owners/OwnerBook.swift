@@ -88,7 +88,7 @@ public struct OwnerBook {
 
     public func isRevoked(_ entry: Revocation) -> Bool { revoked.contains(entry) || listed[entry]?.isEmpty == false }
 
-    /// Why none of the user's invites work, or nil. Version 0.3.0 let a user share a fleet's name, and such a user goes on.
+    /// Why none of the user's invites work, or nil. A stored user may share a fleet's name, and then goes on.
     public func blocker(of user: User) -> String? {
         if byName[user.name]?.first != user.id { return "another node invited \(user.name) first; revoke the name, and invite again" }
         guard fleets.contains(user.name), !user.hasOldInvites else { return nil }
@@ -173,7 +173,7 @@ public struct OwnerBook {
         }
     }
 
-    /// What is left of an ended user, because the node that ended it ran version 0.4.0 or had not seen all its records.
+    /// What is left of an ended user, because the node that ended it had not seen all its records.
     /// For any other user, the reach to tenants that have ended.
     public func leftovers(of id: UInt64) -> [RecordChange] {
         guard ended.contains(id) else { return (lapsedGrants[id] ?? []).map(RecordChange.delete) }

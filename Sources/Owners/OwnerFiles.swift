@@ -33,7 +33,7 @@ public struct OwnerFiles {
     /// Changes when `owners` may.
     public var stamps: [FileStamp?] { [RecordFile.name, LeaseFile.name].map { FileStamp(of: "\(files.folder)/\($0)") } }
 
-    // MARK: The files of version 0.3.0
+    // MARK: Self-contained invites
 
     /// Runs `body` as the folder's owner, and alone.
     public func locking<Value, Failure: Error>(_ body: () throws(Failure) -> Value) throws(Failure) -> Value {
@@ -52,7 +52,7 @@ public struct OwnerFiles {
         return (ids, bytes.last != 0x0a || bytes.contains(0))
     }
 
-    /// Notes an old invite where version 0.3.0 can revoke it. Call it within `locking`.
+    /// Notes a self-contained invite, so that it can be revoked while the server is stopped. Call it within `locking`.
     public func record(_ order: InviteOrder) throws(Refusal) {
         do throws(SystemError) {
             try FileAccess.makeFolders(files.invites)

@@ -3,6 +3,7 @@
 import PikoBase
 public import PikoConfig
 import PikoJSON
+internal import PikoMigrations
 public import PikoServerSettings
 
 /// One version of the file.
@@ -11,7 +12,7 @@ public struct RevocationText {
     private static let endMark = "  # ends its user"
     private static let withdrawMark = " # withdraw"
 
-    /// The entries of the operator, and of version 0.3.0.
+    /// The entries of the operator.
     public let own: [Revocation]
     /// Copies of records. A node that has lost its records imports them again.
     public var copied: [Revocation]
@@ -26,9 +27,8 @@ public struct RevocationText {
         if ConfigFile(name: path, bytes: bytes).isBlank { throw RevocationFile.blank(path) }
         let text = SavedText.withLineFeeds(SavedText.utf8(bytes))
         let lines = text.dropLast(text.last == 0x0a ? 1 : 0).split(separator: 0x0a, omittingEmptySubsequences: false)
-        let groups = Dictionary(grouping: lines) { line in
-            [Self.copyMark, Self.endMark, Self.withdrawMark, RevocationFile.obsoleteMark]
-                .first { line.reversed().starts(with: $0.utf8.reversed()) } ?? ""
+        let groups = Dictionary(grouping: lines.filter { !FormsOf0_5_0.isRollbackLine($0) }) { line in
+            [Self.copyMark, Self.endMark, Self.withdrawMark].first { line.reversed().starts(with: $0.utf8.reversed()) } ?? ""
         }
         func entries(_ mark: String) throws(ConfigError) -> [Revocation] {
             try RevocationFile.parse(ConfigFile(name: path, bytes: Array((groups[mark] ?? []).joined(separator: [0x0a])))) ?? []

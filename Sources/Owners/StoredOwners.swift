@@ -55,7 +55,7 @@ public struct StoredOwners {
             })
     }
 
-    /// Whether a new user of this name would get the traffic of someone else's claim. A user of version 0.3.0 holds claims by its `sub`.
+    /// Whether a new user of this name would get the traffic of someone else's claim. A user with a self-contained invite holds claims by its `sub`.
     public func hasClaim(against name: String) -> Bool {
         let own = TokenDigest.subject(Array(name.utf8))
         return leases.contains { OwnerName.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !book.ended.contains($0.holder) }

@@ -13,7 +13,7 @@ public struct User: Equatable, Sendable {
         public let id: String
         /// In seconds since 1970. Nil if it never expires, or was imported.
         public let expiry: UInt64?
-        /// Whether version 0.3.0 accepts it.
+        /// Whether it is self-contained: it carries its own permissions, and needs no record.
         public let isOldKind: Bool
 
         /// Of one user, without those that have expired.
@@ -114,7 +114,7 @@ public struct User: Equatable, Sendable {
     /// A name has no dash, so that NAME-* covers nobody else.
     public static func isValid(name: String) -> Bool { (1...32).contains(name.utf8.count) && name.utf8.allSatisfy(isInName) }
 
-    /// What is wrong with a user's name, or nil. The API of version 0.4.0 could add a user called "list".
+    /// What is wrong with a user's name, or nil. A stored user may be called "list".
     public static func problem(ofName name: String, isNew: Bool = false) -> String? {
         if isNew, name == "list" { return "is reserved; list the users with piko users list" }
         guard isValid(name: name) else { return "is not a valid name; use 1 to 32 lower-case letters and digits" }

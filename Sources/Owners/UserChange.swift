@@ -51,14 +51,6 @@ extension UserChange {
         }
     }
 
-    /// The limits that it sets to a new value.
-    package func newLimits(for user: User) -> [VisitorLimit] {
-        VisitorLimit.allCases.filter { limit in
-            guard let value = self[limit], value > 0 else { return false }
-            return UInt32(clamping: value) != user.limits[limit]
-        }
-    }
-
     private subscript(grant: Grant) -> [String]? {
         switch grant {
         case .hosts: hosts
@@ -76,7 +68,7 @@ extension UserChange {
         }
     }
 
-    /// Whether an invite of version 0.3.0 can say all of it.
+    /// Whether a self-contained invite can say all of it.
     package func fitsOldInvite(of user: User) -> Bool {
         (reach ?? []).isEmpty && isSuspended != true && !user.isSuspended && (adds || user.invites.isEmpty || self == UserChange())
     }

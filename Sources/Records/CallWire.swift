@@ -24,7 +24,7 @@ public enum CallFailure: Error, Equatable, Sendable, CustomStringConvertible {
 
 /// One side of a call. It does no I/O: after each step, write `takeOutput()` to the connection.
 public final class CallWire {
-    /// As the length of a gossip message it is too large, so older nodes close the connection.
+    /// As the length of a gossip message it is too large, so the two can't be confused.
     public static let preamble = Array("PKC1".utf8)
     public static let messageBytesMax = 16 << 20
     /// What a stranger can make us read.

@@ -53,7 +53,8 @@ public enum RecordChange: Equatable, Sendable {
 
 /// Why a write changed nothing.
 public enum RecordRefusal: Error, Equatable, Sendable, CustomStringConvertible {
-    case olderNodes([String])
+    /// With the advice for the operator.
+    case oldMember(String)
     case wouldNotLast(String)
     case catchingUp
     case full
@@ -63,7 +64,7 @@ public enum RecordRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 
     public var description: String {
         switch self {
-        case .olderNodes(let names): "a node runs a version without shared records; upgrade \(names.prefix(5).joined(separator: ", "))"
+        case .oldMember(let advice): advice
         case .wouldNotLast(let reason): "the change would not last: \(reason)"
         case .catchingUp: "this node is still catching up with the cluster; try again, or see piko server status problems"
         case .full: "the cluster's records are at their limit; remove users or domains that you no longer need"

@@ -19,7 +19,7 @@ public struct RecordFile: Sendable {
     public private(set) var map = RecordMap()
     /// Whether a confirmed write may be missing. A write that a crash has cut off was never confirmed, and is no damage.
     public private(set) var isDamaged = false
-    /// Whether a node wrote the file after it had lost records. An empty frame says so, which older versions skip.
+    /// Whether a node wrote the file after it had lost records. An empty frame says so.
     public private(set) var isSubstitute = false
     /// Begins each frame, so that the frames behind a damaged one can be found. It is random, so that no value can imitate a frame.
     public private(set) var marker: UInt64 = 0

@@ -51,7 +51,7 @@ extension ServerConfig {
         public var secretKeyFiles: [String] = []
 
         /// The keys as bytes: those that are written, and then, to verify with, what the same keys are at nodes where they were saved
-        /// otherwise. Version 0.1.0 takes a byte-order mark and blanks for a part of the key, so a node signs with the key as it is written.
+        /// otherwise. A stored key may include a byte-order mark and blanks, so a node signs with the key as it is written.
         public var keyBytes: [[UInt8]] {
             let plain = secretKeys.map(ClusterRule.plainKey)
             var keys: [String] = []

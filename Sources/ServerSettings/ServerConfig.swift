@@ -513,12 +513,6 @@ public enum ControlSocketPath {
     }
 }
 
-private func isForWorkers(key: String, value: String) -> Bool {
-    // Workers don't use it, and those up to 0.9.0 refuse this default.
-    if key == "cluster.ready_timeout", value == "auto" { return false }
-    // Workers up to 0.7.0 refuse this default.
-    if key == "upstream.direct.max_idle_per_node", value == "0" { return false }
-    // Workers up to 0.9.0 refuse this one.
-    if key == "proxy.reconnect_wait", value == "auto" { return false }
-    return !["admin.tls.client.", "upstream.tls.client.", "events."].contains { key.hasPrefix($0) }
+private func isForWorkers(key: String, value _: String) -> Bool {
+    !["admin.tls.client.", "upstream.tls.client.", "events."].contains { key.hasPrefix($0) }
 }

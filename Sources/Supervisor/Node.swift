@@ -20,7 +20,7 @@ final class Node {
     let lifecycle: Lifecycle
     private let identity: NodeIdentity
     private let memory: NodeMemory
-    /// The traffic of each endpoint. Nil if an older program created the memory.
+    /// The traffic of each endpoint. Nil if the memory, which dates from the node's start, has no room for it.
     private let traffic: NamedTraffic?
     /// Set once the gossip port is open. Stays nil if a program that took the node over can't open that port.
     var cluster: Cluster?
@@ -46,13 +46,12 @@ final class Node {
     private lazy var configurator = WorkerConfigurator(
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations,
         log: parts.log)
-    private lazy var oldNodes = OldNodes(log: log)
     private lazy var ownerTable = OwnerTable(parts, lifecycle: lifecycle, processes: processes, revocations: revocations)
     private lazy var ownerFiles = OwnerFileWatch(parts, lifecycle: lifecycle, table: ownerTable) { [unowned self] in controlServer?.path }
     private lazy var presence = UserPresence(parts, registry: registry, table: ownerTable)
     /// The one feature that the node calls by name: it decides whether a tunnel registers.
     private lazy var leases = LeaseKeeper(
-        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, owners: ownerTable, counters: counters, cluster: currentCluster)
+        parts, lifecycle: lifecycle, registry: registry, owners: ownerTable, counters: counters, cluster: currentCluster)
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
     private lazy var events: EventFeature = .init(
         parts, lifecycle: lifecycle, registry: registry, table: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries,
@@ -64,7 +63,7 @@ final class Node {
     private lazy var tokens: TokenList = .init(records: parts.records, lifecycle: lifecycle, tenants: tenants, table: ownerTable)
     private lazy var keyChange: TenantKeyChange = .init(parts, lifecycle: lifecycle, store: tenants, disconnects: disconnects)
     private lazy var fleet = FleetFeature(
-        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, table: ownerTable, counters: counters, tokens: tokens,
+        parts, lifecycle: lifecycle, registry: registry, table: ownerTable, counters: counters, tokens: tokens,
         cluster: currentCluster)
     private lazy var ledger = GiftLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, shared: sharedSettings)
     private lazy var formers = FormerTenants(
@@ -103,18 +102,18 @@ final class Node {
         BackupSource(parts, lifecycle: lifecycle, sheets: sheets),
         // The ledger needs the ID that `formers` gives a new file.
         tenants, formers, absent, ledger, guards,
-        NewerAccess(guards: guards, owners: ownerTable, tenants: tenants),
         ListenerNotes(
             parts.loop, registry: registry, agents: memory.agents, reporter: reporter, readiness: readiness, cluster: currentCluster),
-        CapabilityWatch(records: parts.records) { [unowned self] in features.flatMap { $0.capabilityUses } },
+        ReleaseWatch(records: parts.records) { [unowned self] in features.flatMap { $0.rollbackObstacles } },
+        FormatFile(in: parts.state),
         ImpliedGuards(lifecycle: lifecycle, guards: guards),
         tokens, keyChange, events, commands,
     ]
     private(set) lazy var tenants = TenantStore(
-        parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes, usage: usage)
+        parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, usage: usage)
     private lazy var reloader = Reloader(
         parts, lifecycle: lifecycle, pool: pool, registry: registry, ports: portUpdater, tenants: tenants, keySets: keySets,
-        revocations: revocations, configurator: configurator, oldNodes: oldNodes, owners: ownerTable, cluster: currentCluster,
+        revocations: revocations, configurator: configurator, owners: ownerTable, cluster: currentCluster,
         portsMoved: { [unowned self] in logServing("server ports") })
     private lazy var handover = Handover(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, pool: pool, keySets: keySets,
@@ -127,7 +126,7 @@ final class Node {
         parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
         readiness: readiness,
         problems: ProblemWatch(
-            parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: oldNodes, features: features,
+            parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, features: features,
             cluster: currentCluster),
         features: features, cluster: currentCluster, explainOutage: events.explain)
     private lazy var disconnects = DisconnectService(
@@ -200,7 +199,7 @@ final class Node {
             current: state.currentGeneration, nextGeneration: state.nextGeneration, nextWorker: state.nextWorker,
             workers: state.setup.workers, policy: state.setup.policy, now: parts.loop.now)
         let setup = state.setup.with(credentials: try? NodeCredentials(reading: state.setup.config))
-        // Workers of all generations have the current configuration, if they can apply one.
+        // Workers of all generations have the current configuration.
         let setups = Dictionary(([state.currentGeneration] + state.workers.map(\.generation)).map { ($0, setup) }) { first, _ in first }
         lifecycle = Lifecycle(parts.loop, machine, setups: setups)
         var routes = RoutingTable(taking: state.tunnels, version: state.routesVersion)

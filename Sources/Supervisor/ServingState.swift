@@ -109,7 +109,7 @@ struct ServingState: Equatable {
 
     private static func closure(_ facts: Facts, after previous: ServingState) -> Closure? {
         let appliesSettings = facts.settings.failure == nil && !facts.areSettingsInForce
-        if facts.verdict.closure != nil { return .lacksRecords }
+        if facts.verdict.isClosed { return .lacksRecords }
         if previous.closure == .lacksRecords, appliesSettings { return .lacksRecords }
         if facts.settings.lacksSharedGuard { return .sharedGuard }
         // While the node catches up, a peer may still supply the rules.

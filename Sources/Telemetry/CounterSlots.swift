@@ -4,7 +4,7 @@
 //   256 to 355   failure causes from 49 on
 //   356 to 617   new counters: take the next free number
 //
-// After a failed upgrade from 0.3.0, nobody clears the slots from 256 on. So a gauge there must be set, not raised and lowered.
+// A node that has run for long may have leftovers in the slots from 256 on. So a gauge there must be set, not raised and lowered.
 
 import PikoBase
 

@@ -191,7 +191,7 @@ public struct NamedTraffic {
         nodes = TrafficRegion(formatting: memory, at: region.endOffset + TrafficRegion.byteCount(), slots: Counters.nodesMax)
     }
 
-    /// What is there; nil: nothing, as in the memory of an older program.
+    /// What is there; nil: nothing, as in the memory of a node that was started long ago.
     public init?(opening memory: SharedRegion, behind region: CounterRegion) {
         guard let endpoints = TrafficRegion(opening: memory, at: region.endOffset),
             let nodes = TrafficRegion(opening: memory, at: region.endOffset + TrafficRegion.byteCount())

@@ -50,7 +50,7 @@ public enum MetricsText {
         }
     }
 
-    /// Slots that an older program does not have count as zero.
+    /// Slots that the node's memory lacks count as zero.
     static func slot(_ snapshot: CounterSnapshot, _ index: Int) -> UInt64 {
         index < snapshot.fixed.count ? snapshot.fixed[index] : 0
     }

@@ -103,7 +103,7 @@ public struct Upgraded {
     public var clientsNeedToken = false
     /// Tells nodes behind one URL apart. Set if the request had `x-piko-avoid` and the server knows that header.
     public var nodeTag: UInt64?
-    /// The server's numbers for its node and for the session, which the agent uses in calls. Nil before 0.6.0.
+    /// The server's numbers for its node and for the session, which the agent uses in calls. Nil if the server states none.
     public var nodeMark: UInt64?
     public var sessionNumber: UInt64?
     /// The answer to `x-piko-offer`. Nil if the server doesn't know that header.

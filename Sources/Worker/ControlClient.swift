@@ -117,9 +117,9 @@ final class ControlClient: MessageDelegate {
                     worker.overload.connections.add(descriptor, listener, peer)
                 }
             }
-        case .sibling(let id, let generation, let version):
+        case .sibling(let id, let generation, _):
             guard let descriptor = descriptors.take(.messageSocket) else { return supervisor.report(missed: .sibling(id)) }
-            guard worker.siblings.add(id, generation: generation, protocolVersion: version, features: fields.features, descriptor)
+            guard worker.siblings.add(id, generation: generation, features: fields.features, descriptor)
             else { return supervisor.report(missed: .sibling(id)) }
             worker.data.siblingJoined(id)
             worker.retirement.giveAway()

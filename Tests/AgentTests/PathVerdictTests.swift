@@ -18,10 +18,4 @@ import Testing
         let (status, message, verdict) = Self.rows[row]
         #expect(PathVerdict(refusal: ConnectError(status: status, description: message)) == verdict)
     }
-
-    @Test func onlyAProxyCanRefuseTheEcho() {
-        #expect(PathVerdict(refusal: ConnectError(status: 400, text: "status 400: bad upgrade"), of: .echo) == .clear)
-        #expect(PathVerdict(refusal: ConnectError(status: 403, text: "status 403", isForeign: true), of: .echo) == .refused)
-        #expect(PathVerdict(refusal: ConnectError(status: 503, text: "status 503: too many connections"), of: .echo) == nil)
-    }
 }

@@ -62,14 +62,8 @@ import Testing
         }
     }
 
-    @Test func aNonceNamesItsOriginUnlessAnOlderNodeMadeIt() throws {
+    @Test func aNonceNamesItsOrigin() throws {
         #expect(try ask(old, enrolment).nonceOrigin == origin)
-        let (label, time) = (Array("piko fleet nonce\n".utf8), Array(String(now).utf8))
-        let key = MessageAuthentication(key: MessageAuthentication(key: Array("old".utf8)).code(for: label.span))
-        let nonce = "\(now)." + DeviceProof.encode(key.code(for: time.span))
-        let proof = DeviceProof.make(device, credential: enrolment, nonce: nonce, id: "1", now: now)
-        let issue = try old.issue(credential: Array(enrolment.utf8), proof: Array(proof.utf8), revoked: RevokedTokens(), now: now, life: 60)
-        #expect(issue.nonceOrigin == nil)
     }
 
     @Test func aLedgerRefusesWhatItCannotRemember() {

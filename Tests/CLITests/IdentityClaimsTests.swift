@@ -45,7 +45,7 @@ import Testing
     @Test func aJobKeepsItsReleasedForm() throws {
         let text = "https%3A%2F%2Fid.test piko a%20b groups true back code verifier nonce"
         var job = try #require(LoginJob(environment: ["PIKO_LOGIN_JOB": text]))
-        #expect(!job.wantsDetails && job.groups == nil && !job.provider.trustsUnverifiedEmail && job.provider.clientSecret == "a b")
+        #expect(job.groups == nil && !job.provider.trustsUnverifiedEmail && job.provider.clientSecret == "a b")
         job.groups = ["a b", "\"é"]
         #expect(job.environment["PIKO_LOGIN_JOB"] == text)
         #expect(LoginJob(environment: job.environment)?.groups == job.groups)

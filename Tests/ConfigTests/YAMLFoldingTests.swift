@@ -14,7 +14,7 @@ import Testing
         }
     }
 
-    /// A text, and one that means the same in the stored grammar.
+    /// A text, and one that means the same in the strict grammar.
     static let forms: [(String, String)] = [
         ("a: b\n  c\n  d\ne: f\n", "a: b c d\ne: f\n"),
         ("a: b  \n\n\n    c # d\n", "a: \"b\\n\\nc\"\n"),
@@ -40,14 +40,13 @@ import Testing
     }
 
     @Test(arguments: forms)
-    func isStoredInTheGrammarOfThePreviousRelease(text: String, oneLine: String) throws {
+    func theStrictGrammarNeedsOneLine(text: String, oneLine: String) throws {
         var limits = YAMLLimits()
-        limits.grammar = .stored
+        limits.isStrict = true
         let bytes = Array(text.utf8)
         #expect(throws: YAMLError.self) { try YAML.read(bytes.span, limits: limits) }
-        let stored = YAML.storable(bytes)
-        #expect(YAML.write(try YAML.read(stored.span, limits: limits)) == rewritten(oneLine))
-        #expect(YAML.storable(Array(oneLine.utf8)) == Array(oneLine.utf8))
+        let plain = Array(oneLine.utf8)
+        #expect(YAML.write(try YAML.read(plain.span, limits: limits)) == rewritten(text))
     }
 
     @Test(arguments: [

@@ -42,7 +42,6 @@ import Testing
                 .inquire(request: 0, path: "devices"), ControlFields(.orders, line: #"{"tunnel":4,"order":{"action":"diagnose"}}"#))
         ),
         (.pingDevice(tunnel: 4), ControlPacket(.inquire(request: 0, path: "devices"), ControlFields(.orders, line: #"{"tunnel":4}"#))),
-        (.proofSpent(request: 5, .noLedger), ControlPacket(.reportPage(request: proofNumber, status: 404, bytes: [], last: true))),
         (.leases([.begin, .end]), ControlPacket(.leases, ControlFields(.leases, line: "begin\nend\n"))),
         (.certificates(bytes: 9), ControlPacket(.credentials(bytes: 9), ControlFields(.certificates, line: ""))),
     ]

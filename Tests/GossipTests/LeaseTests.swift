@@ -72,8 +72,8 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     @Test func aBlockerStopsOnlyNewClaims() {
         var book = LeaseBook()
         let port = book.claim("port=any", "a")
-        #expect(book.claim("port=any", "a", countMax: 0, blocker: .oldNode) == port)
-        #expect(book.claim("port=any", "b", blocker: .oldNode) == "oldNode")
+        #expect(book.claim("port=any", "a", countMax: 0, blocker: .joining) == port)
+        #expect(book.claim("port=any", "b", blocker: .joining) == "joining")
     }
 
     @Test func anyPortIsSteadyAndRunsOut() {

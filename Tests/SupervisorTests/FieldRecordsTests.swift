@@ -2,10 +2,12 @@
 
 import PikoBase
 import PikoConfig
+import PikoCrypto
 import PikoJSON
 import PikoOwners
 import PikoRecords
 import PikoServerSettings
+import PikoText
 import Testing
 
 @Suite struct FieldRecordsTests {
@@ -28,7 +30,7 @@ import Testing
             var merged = RecordMap()
             for (run, text) in texts.enumerated() {
                 var map = RecordMap()
-                let changes = FieldRecords(kind, id: "1").changes(for: [path: value(text)], yieldsToOlderNodes: false)
+                let changes = FieldRecords(kind, id: "1").changes(for: [path: value(text)])
                 try map.apply(changes, as: RecordAuthor(node: "a", run: UInt64(run)))
                 merged.insert(map.all)
             }
@@ -39,16 +41,23 @@ import Testing
         }
     }
 
-    @Test(arguments: [(false, 0, 40), (false, 39, 40), (false, 99, 99), (true, 39, 39)])
-    func anOlderNodeChangesAFieldButRevivesNoValue(isMixed: Bool, written: Int, expected: Int) throws {
+    /// An override as releases up to 0.11.0 have stored it.
+    private func storedOverride(_ path: String, _ text: String, replacing former: [String]) -> RecordChange {
+        let digests = former.map { Hex.encode(SHA256.hash(value($0).documentBytes).prefix(8)) }
+        return .restrict(RecordKey(kind, "1 \(path)"), JSONValue(fields: ["value": value(text), "replaced": JSONValue(strings: digests)]).documentBytes)
+    }
+
+    @Test(arguments: [(0, 2), (1, 2), (99, 99)])
+    func aBaseWithoutItsMarkChangesAFieldButRevivesNoValue(written: Int, expected: Int) throws {
         var map = RecordMap()
-        for number in 1...40 {
-            let document = FieldRecords(kind, id: "1", base: ["secret": .count(0)], overrides: map.all)
-            let changes = document.changes(for: ["secret": .count(number)], yieldsToOlderNodes: isMixed)
-            try map.apply(changes, as: RecordAuthor(node: "a", run: 1))
-        }
-        let document = FieldRecords(kind, id: "1", base: ["secret": .count(written)], overrides: map.all) { _ in false }
-        #expect(document.fields["secret"] == .count(expected))
+        let author = RecordAuthor(node: "a", run: 1)
+        try map.apply([storedOverride("secret", "2", replacing: ["0", "1"])], as: author)
+        func read() -> FieldRecords { FieldRecords(kind, id: "1", base: ["secret": .count(written)], overrides: map.all) { _ in false } }
+        #expect(read().fields["secret"] == .count(expected))
+
+        // Today's override may reach a node before the base that was written with it.
+        try map.apply(read().changes(for: ["secret": .count(3)]), as: author)
+        #expect(read().fields["secret"] == .count(3))
     }
 
     @Test(arguments: [
@@ -68,14 +77,14 @@ import Testing
         #expect(try LostGuards.patterns(from: rules(old), to: rules(new)).joined(separator: " ") == lost)
     }
 
-    @Test func aGuardThatAnOlderNodeSetsAgainOutlastsTheNextCopy() throws {
+    @Test func aGuardThatABaseWithoutItsMarkSetsAgainOutlastsTheNextCopy() throws {
         var map = RecordMap()
         let author = RecordAuthor(node: "a", run: 1)
         let guarded: FieldRecords.Fields = ["endpoints": value(#"["a"]"#)]
-        let open: FieldRecords.Fields = ["public": .bool(true), "endpoints": .array([])]
-        try map.apply(FieldRecords(kind, id: "1", base: guarded).changes(for: open, yieldsToOlderNodes: false), as: author)
+        let opened = [storedOverride("public", "true", replacing: ["null"]), storedOverride("endpoints", "[]", replacing: [#"["a"]"#])]
+        try map.apply(opened, as: author)
         let seen = FieldRecords(kind, id: "1", base: guarded, overrides: map.all) { _ in false }
-        try map.apply(seen.changes(for: [:], yieldsToOlderNodes: false), as: author)
+        try map.apply(seen.changes(for: [:]), as: author)
         let document = FieldRecords(kind, id: "1", base: seen.fields, overrides: map.all)
         #expect(document.fields["public"] == .bool(false) && document.rivals["endpoints"]?.contains(value(#"["a"]"#)) == true)
     }

@@ -96,7 +96,7 @@ import Testing
         for removal in Self.removals {
             let field = SettingsBundle.field(of: removal.key)
             var map = RecordMap()
-            let changes = FieldRecords(.settingsField, id: "shared").changes(for: [field: .string("a")], yieldsToOlderNodes: false)
+            let changes = FieldRecords(.settingsField, id: "shared").changes(for: [field: .string("a")])
             try map.apply(changes, as: RecordAuthor(node: "a", run: 1))
             #expect(map.all.map(\.level) == [.guards], "\(removal.key)")
         }
@@ -109,7 +109,7 @@ import Testing
                 var merged = RecordMap()
                 for (run, written) in [value, .null].enumerated() {
                     var map = RecordMap()
-                    let changes = FieldRecords(.settingsField, id: "shared").changes(for: [key: written], yieldsToOlderNodes: false)
+                    let changes = FieldRecords(.settingsField, id: "shared").changes(for: [key: written])
                     try map.apply(changes, as: RecordAuthor(node: "a", run: UInt64(run)))
                     merged.insert(map.all)
                 }

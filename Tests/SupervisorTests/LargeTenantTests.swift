@@ -28,12 +28,11 @@ import Testing
         var tenant = largest()
         try ServerConfig().check(tenant, "f")
         var bytes = ByteBuffer()
-        tenant.message(protocolVersion: ControlLimits.protocolVersion).encode(into: &bytes)
+        tenant.message.encode(into: &bytes)
         guard case .tenant(_, let settings) = try ControlMessage.decode(bytes.span, from: .supervisor) else {
             throw ConfigError("no tenant")
         }
         #expect(try TenantConfig(flattened: TenantConfig.unpacked(settings.map { ($0.key, $0.value) })) == tenant)
-        #expect(tenant.message(protocolVersion: 7) == .tenant(id: "large", settings: []))
         tenant.auth.hmacSecretKey += "k"
         #expect(throws: ConfigError.self) { try ServerConfig().check(tenant, "f") }
     }
@@ -50,7 +49,7 @@ import Testing
         }
         try ServerConfig().check(tenant, "f")
         var bytes = ByteBuffer()
-        tenant.message(protocolVersion: ControlLimits.protocolVersion).encode(into: &bytes)
+        tenant.message.encode(into: &bytes)
         let size = bytes.count
         #expect(size > 126_000)
     }
@@ -62,7 +61,7 @@ import Testing
         #expect(throws: ConfigError("f: a.auth.hmac_secret_key: is longer than 65536 bytes")) { try ServerConfig().check(tenant, "f") }
     }
 
-    @Test func releasedBuildsSkipALargeTenantInTheState() throws {
+    @Test func aLargeTenantSurvivesAnUpgrade() throws {
         var small = TenantConfig()
         small.id = "small"
         small.auth.hmacSecretKey = "k"
@@ -70,7 +69,6 @@ import Testing
         config.upstream.tenants = [small, largest()]
         let pairs = config.differing
         #expect(try ServerConfig(differing: pairs) == config)
-        #expect(try ServerConfig(flattened: ServerConfig.understood(pairs)).upstream.tenants == [small])
     }
 
     @Test func aFolderChangesOnlyOnce() throws {

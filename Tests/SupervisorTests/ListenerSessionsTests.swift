@@ -19,9 +19,7 @@ import Testing
         return table
     }
 
-    private func list(_ table: ListenerSessions, older: Set<String> = []) -> ListenerList? {
-        table.list(of: "e", holders: ["node x"], olderNodes: older)
-    }
+    private func list(_ table: ListenerSessions) -> ListenerList? { table.list(of: "e") }
 
     @Test func oneListenerNeedsNoList() {
         #expect(list(table([first, ListenerSession(agent: 3, listener: 7, node: "y")])) == nil)
@@ -73,11 +71,6 @@ import Testing
         #expect(sessions.endpoints.isEmpty)
     }
 
-    @Test func theNotesOfAnOlderNodeAreIgnored() {
-        #expect(list(table([first, second]), older: ["node x"]) == ListenerList([first], isComplete: false))
-        #expect(list(table([first, second]), older: ["y"])?.isComplete == true)
-    }
-
     @Test func listsAndDeparturesAreBounded() {
         let many = (1...300).map { ListenerSession(agent: UInt64($0), listener: UInt32($0), node: nil) }
         var sessions = table(many)
@@ -102,11 +95,5 @@ import Testing
             #expect(GossipNote("//listener \(words)") == nil && GossipNote("//stopped \(words)") == nil)
         }
         #expect(GossipNote("//stopped ab c e") == .stopped(ListenerNote(agent: 0xab, listener: 0xc, endpoint: ExactName("e"))))
-    }
-
-    @Test func onlyRulesWithAffinityNeedTheCapability() {
-        #expect(Capability(sharedKey: "endpoints", texts: ["match=a&timeout=1s", "match=b&affinity=off"]) == .affinity)
-        #expect(Capability(sharedKey: "endpoints", texts: ["match=affinity&timeout=1s"]) == nil)
-        #expect(Capability(sharedKey: "proxy.affinity", texts: ["cookie"]) == nil)
     }
 }

@@ -2,6 +2,7 @@
 
 import Foundation
 import PikoBase
+import PikoGossip
 import PikoReactor
 import PikoRecords
 import PikoTelemetry
@@ -91,9 +92,11 @@ private func key(_ name: String) -> RecordKey { RecordKey(RecordKind("test"), na
         #expect(try FileContents.readFile(path, bytesMax: 100) == bytes)
     }
 
-    @Test func anEndingNamesOlderNodes() throws {
-        store.standing.olderNodes = ["old"]
-        #expect(try write(.set(key("ada"), [])).refusal == .olderNodes(["old"]))
+    @Test func anEndingNamesTheNodesThatAreTooOld() throws {
+        var node = GossipNode(id: "old", incarnation: 1, address: GossipAddress("192.0.2.1:8003"), status: .active)
+        node.version = "0.10.0+unattended+claims"
+        store.standing.roster = Roster(own: "own", records: [:], gossip: ["old": node]) { _ in false }
+        #expect(try write(.set(key("ada"), [])).refusal == .oldMember(node.upgradeAdvice))
         let outcome = try write(.end(key("ada")))
         #expect(outcome.tooOld == ["old"] && !outcome.isComplete && isStored)
     }

@@ -23,7 +23,7 @@ import Testing
     }
 
     private func allPeers(named name: String) -> [Peer] {
-        let announcements: [ServingRule.Announcement] = [.olderVersion, .pending] + RecordLevel.allCases.map { .holds($0) }
+        let announcements: [ServingRule.Announcement] = [.pending] + RecordLevel.allCases.map { .holds($0) }
         return ServingRule.Pull.allCases.flatMap { pull in announcements.map { peer(name, pull, $0) } }
     }
 
@@ -44,15 +44,14 @@ import Testing
         if let before {
             let pulled = facts.peers.filter { $0.pull == .done }.map(\.announcement)
             let isSupplied = facts.held >= before && pulled.contains { $0.level ?? .members >= before }
-            if !isSupplied, !pulled.contains(.olderVersion) { return before }
+            if !isSupplied { return before }
         }
         if facts.hasTwoMembers || !facts.isStarting && facts.hasPulled { return nil }
         let others = facts.peers.filter { $0.pull != .done }
         if others.contains(where: { $0.pull == .pending || $0.announcement == .pending }) { return nil }
         let own = facts.hasOwners ? .guards : facts.held
         if let highest = others.compactMap(\.announcement.level).max(), highest > own { return min(highest, .guards) }
-        let isLockedOut = others.contains { $0.announcement == .olderVersion && $0.pull == .otherKeys }
-        return isLockedOut && facts.isStarting && facts.hasLastingFolder && own == .members ? .others : nil
+        return nil
     }
 
     private func fault(of facts: Facts, after previous: Verdict) -> String? {
@@ -96,9 +95,26 @@ import Testing
             ("a revocation at the closed node", Facts(held: .guards, peers: [peer("b", .done, .holds(.members))]), closed(.guards)),
             ("the key is right, but the port is closed", Facts(peers: [peer("a", .failed, .holds(.guards))]), closed(.guards, .noTransfer)),
             ("the key has arrived", Facts(held: .guards, peers: [peer("a", .done, .holds(.guards))]), .open),
-            ("the peer was rolled back", Facts(peers: [peer("a", .done, .olderVersion)]), .open),
         ]
         for row in table { #expect(ServingRule.verdict(row.facts, after: closed(.guards)) == row.verdict, "\(row.name)") }
+    }
+
+    @Test func aStartingNodeWaitsBesideAMemberThatIsTooOld() {
+        let waiting = Verdict.waiting(.oldMember("n6"))
+        let empty = Facts(isStarting: true, hasLastingFolder: true, isEmpty: true)
+        let table: [(name: String, facts: Facts, waits: Bool)] = [
+            ("it has records of its own", Facts(held: .guards, hasTwoMembers: true, isStarting: true, oldMember: "n6"), true),
+            ("it has no cluster key", Facts(oldMember: "n6"), true),
+            ("it has pulled only from an empty node", Facts(hasPulled: true, isStarting: true, isEmpty: true, oldMember: "n6"), true),
+            ("it has pulled from a member", Facts(hasTwoMembers: true, hasPulled: true, isStarting: true, oldMember: "n6"), false),
+            ("the member has stopped", Facts(held: .guards, hasTwoMembers: true, isStarting: true), false),
+            ("the member has stopped, and the node is empty", empty, true),
+        ]
+        for row in table { #expect(ServingRule.verdict(row.facts, after: waiting) == (row.waits ? waiting : .open), "\(row.name)") }
+        #expect(ServingRule.announcement(Facts(held: .guards, hasLastingFolder: true), waiting) == .members)
+
+        let state = ServingState.decide(ServingState.Facts(verdict: waiting, isCatchingUp: true), after: ServingState())
+        #expect(!state.isReady && state.closesEndpoints && !state.admitsAgents)
     }
 
     @Test func theClosureNamesThePeerThatHoldsMost() {

@@ -101,7 +101,7 @@ private final class LinkPair {
         run(pair.loop, "the socket") { descriptor != nil }
         let socket = try #require(descriptor)
         let next = try WorkerLink(
-            pair.loop, worker: 7, adopting: OwnedDescriptor(socket), greeted: 8, features: pair.link.features, held: [], owner: pair.owner)
+            pair.loop, worker: 7, adopting: OwnedDescriptor(socket), greeted: pair.link.features, held: [], owner: pair.owner)
         run(pair.loop, "the next greeting") { pair.end.announced == [.own, [], .own] }
         #expect(pair.owner.messages.isEmpty && pair.owner.failures.isEmpty)
         next.close()

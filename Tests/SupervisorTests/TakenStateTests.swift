@@ -21,10 +21,10 @@ import Testing
         state.keySets = [("http://issuer.example.com/keys", Array("{\"keys\": []}".utf8))]
         state.workers = [
             .init(
-                worker: 40, generation: 7, place: 0, slab: 3, pid: 4_000, link: 30, protocolVersion: 3, passed: 99, pinged: 5,
+                worker: 40, generation: 7, place: 0, slab: 3, pid: 4_000, link: 30, passed: 99, pinged: 5,
                 held: [[1, 2, 255], []], isCut: true),
             .init(
-                worker: 33, generation: 6, place: 1, slab: 1, pid: 3_999, link: 31, protocolVersion: 2, passed: .max, pinged: 0,
+                worker: 33, generation: 6, place: 1, slab: 1, pid: 3_999, link: 31, passed: .max, pinged: 0,
                 held: [], isLeaving: true),
         ]
         state.listeners = [.init(kind: .proxy, descriptor: 5), .init(kind: .admin, descriptor: 6)]
@@ -65,19 +65,15 @@ import Testing
         #expect(read.nextWorkerProgram == state.nextWorkerProgram && read.signals == [15, 1])
     }
 
-    /// A program that knows no quotas gets a state as it was before there were any.
-    @Test func quotasAreForProgramsThatKnowThem() throws {
+    @Test func quotasTravelWithTheirTunnels() throws {
         var state = sample(tunnels: 3)
-        let plain = written(state)
         state.tunnels[1].quotas = [
             Quota(subject: QuotaSubject(hash: 1), limits: QuotaLimits(tunnels: 3)),
             Quota(subject: QuotaSubject(hash: .max), limits: QuotaLimits(endpoints: 1, streams: 2, requestRate: 3)),
         ]
-        #expect([UInt8](copying: written(state).span) == [UInt8](copying: plain.span))
         state.quotas = 17
         let read = try TakenState(reading: written(state).span)
         #expect(read.quotas == 17 && read.descriptors.contains(17) && read.tunnels == state.tunnels)
-        #expect(try TakenState(reading: plain.span).quotas == nil)
     }
 
     @Test func refusesWhatIsCutOrOfAnotherVersion() throws {

@@ -1,4 +1,4 @@
-// Workers and the next supervisor get exactly the tenant that was checked, also between this version and 0.3.0.
+// Workers and the next supervisor get exactly the tenant that was checked.
 
 import PikoConfig
 import PikoControl
@@ -25,16 +25,11 @@ import Testing
         #expect(try ServerConfig(differing: config.differing) == config)
     }
 
-    /// It skips unknown keys, and splits every list value at its commas.
-    @Test(arguments: [false, true]) func aReleasedWorkerGetsNoItemThatItWouldMisread(isLarge: Bool) throws {
-        let pairs = TenantConfig.understood(try tenant(isLarge: isLarge).packed)
-        #expect(pairs.filter { $0.0 == "routes" }.flatMap { $0.1.split(separator: ",") } == ["a.test=web", "d.test=web"])
-        #expect(!pairs.contains { $0.1.contains("\u{A0}") })
-    }
-
-    @Test func aReleasedSupervisorsSmallTenantIsNotSplit() throws {
-        let tenant = try tenant(isLarge: false)
-        #expect(try TenantConfig(flattened: TenantConfig.unpacked(tenant.flattened)) == tenant)
+    @Test func thePreviousReleaseNumbersItsTenants() throws {
+        var config = ServerConfig()
+        config.upstream.tenants = [try tenant(isLarge: false)]
+        #expect(config.flattened.contains { $0.0.hasPrefix(PreviousRelease.tenantPrefix) })
+        #expect(try ServerConfig(differing: config.flattened).upstream.tenants == config.upstream.tenants)
     }
 
     @Test func anUnreadableTenantIsSuspendedAndKeepsItsDomains() throws {
@@ -42,7 +37,7 @@ import Testing
         config.gracePeriod = .seconds(7)
         config.upstream.tenants = [try tenant(isLarge: false), try tenant(isLarge: false)]
         config.upstream.tenants[1].id = "beta"
-        let read = try ServerConfig(differing: config.differing + [("upstream.tenants.1.limits.max_tunnels", "many")])
+        let read = try ServerConfig(differing: config.differing + [("large_tenant.limits.max_tunnels", "many")])
         config.upstream.tenants[1].isSuspended = true
         #expect(read == config)
     }

@@ -334,7 +334,7 @@ final class AgentDiagnosis {
             judge(preview, names[1])
             if listener.protocol != .udp { judgeSplicing(preview, listener) }
         } else {
-            skip([names[1]], "the server is older than 0.12.0, or a proxy drops X-Piko-Transport; the agent's log names the transport")
+            skip([names[1]], "the server sends no X-Piko-Transport, or a proxy drops it; the agent's log names the transport")
         }
         add(names[2], askForEcho)
     }

@@ -72,7 +72,7 @@ struct LoginStatus {
             if response.status == 200, let answer, answer["endpoints"]?.array != nil {
                 return answer.updating(fields: ["source": .string("server")])
             }
-            // Older servers lack the route. The check of a login works everywhere, and explains a refusal.
+            // A port without tokens lacks the route. The check of a login works everywhere, and explains a refusal.
             if file == .agentToken { try LoginCommand.check(login, token: token, claims: claims, environment: environment) }
             if ![400, 404, 421].contains(response.status) {
                 throw ProgramError("\(address) answered \(response.status) \(answer?["error"]?.string ?? ""); ask its operator")

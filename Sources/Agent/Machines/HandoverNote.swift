@@ -5,7 +5,7 @@
 struct HandoverNote: Equatable {
     /// In the environment of the new process; it removes it.
     static let variable = "PIKO_AGENT_HANDOVER"
-    /// Holds `ListenerSet.seed`. It stands beside the note, because 0.6.0 refuses a note with more fields.
+    /// Holds `ListenerSet.seed`. It stands beside the note, whose fields never change.
     static let seedVariable = "PIKO_AGENT_LISTENER_SEED"
     /// The descriptor of the socket between the two. Listening sockets for metrics follow it.
     static let socketDescriptor: Int32 = 3

@@ -14,7 +14,7 @@ enum GeneratedName {
     private static let alphabet: [Character] = Array("abcdefghijkmnpqrstuvwxyz23456789")
     static let seedFile = "name-seed"
     private static let seedBytes: Int = 32
-    /// Starts every seed that was made after 0.3.0. Older seeds keep one name for each spelling, because users have published those.
+    /// Starts every new seed. Stored seeds without it keep one name for each spelling, because users have published those.
     static let seedMark = Array("piko-v2:".utf8)
 
     /// Five bits of each byte, as letters and digits that don't look alike.

@@ -8,7 +8,7 @@ internal import PikoReactor
 /// What was found at the start of a process that another one started to take its place.
 struct Inheritance {
     let note: HandoverNote
-    /// Nil if the old process is of 0.6.0 or older.
+    /// Nil if the old process has sent none.
     let seed: String?
 
     /// What the environment says; the variable is gone from it afterwards. nil: nobody's place is to be taken.

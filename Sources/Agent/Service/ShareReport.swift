@@ -18,7 +18,7 @@ struct ShareReport: Equatable {
 
     private(set) var state = State.connecting
     private let facts: [ScreenLayout.Fact]
-    /// The table for a terminal, and the facts above it. An agent before 0.9.0 reports neither.
+    /// The table for a terminal, and the facts above it. An agent may report neither.
     private(set) var rows: [OnlineTable.Row]
     private var summary: [ScreenLayout.Fact]
     /// The login that the share uses.

@@ -20,8 +20,7 @@ public struct FleetKeys: Sendable {
         public var isEnrolment: Bool
         /// The caller must spend the proof before it hands out the token (`ProofLedger`).
         public var proofDigest: UInt64
-        /// Nil for a nonce of 0.3.0.
-        public var nonceOrigin: NonceOrigin?
+        public var nonceOrigin: NonceOrigin
     }
 
     /// Why it gets nothing.
@@ -95,8 +94,8 @@ public struct FleetKeys: Sendable {
         return text + "." + DeviceProof.encode(MessageAuthentication(key: keys(for: "nonce")[0]).code(for: signed.span))
     }
 
-    /// Checks a nonce. Those of 0.3.0 are `SECONDS.CODE`, and have no origin.
-    private func origin(ofNonce nonce: String, at now: UInt64) throws(Refusal) -> NonceOrigin? {
+    /// Checks a nonce.
+    private func origin(ofNonce nonce: String, at now: UInt64) throws(Refusal) -> NonceOrigin {
         let parts = nonce.utf8.split(separator: UInt8(ascii: ".")).map { Array($0) }
         guard parts.count == 2, let code = DeviceProof.decode(parts[1]) else { throw .needsNonce }
         let signed = parts[0]
@@ -104,7 +103,6 @@ public struct FleetKeys: Sendable {
         guard let time = UInt64(words[0]), max(time, now) - min(time, now) <= Self.nonceLife,
             keys(for: "nonce").contains(where: { MessageAuthentication(key: $0).isValid(code.span, for: signed.span) })
         else { throw .needsNonce }
-        if words.count == 1 { return nil }
         guard words.count == 3, let made = UInt64(words[1]), let node = DeviceProof.decode(Array(words[2].utf8)) else { throw .needsNonce }
         return NonceOrigin(node: String(decoding: node, as: UTF8.self), time: Instant(nanoseconds: made))
     }

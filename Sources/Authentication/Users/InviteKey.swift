@@ -1,5 +1,5 @@
 // The keys of invites that only prove a user. Each is derived from a port's secret and its role. So neither half of an invite works in
-// the other's role, and version 0.3.0, which would not look for the user's record, accepts neither.
+// the other's role.
 
 import PikoCrypto
 

@@ -20,7 +20,7 @@ public struct UserAccess: Equatable, Sendable {
     public var invites: [UInt64] = []
     public var standing = Standing.active
     public var scope = ClaimScope()
-    /// An invite of version 0.3.0 names hosts and ports itself. They count until the operator replaces the list.
+    /// A self-contained invite names hosts and ports itself. They count until the operator replaces the list.
     public var replacesHosts = false
     public var replacesPorts = false
     /// The items without a tenant.
@@ -65,7 +65,7 @@ public enum UserUpdate: Equatable, Sendable {
     case begin, end
     case user(UserAccess)
     case gone(UInt64)
-    /// True while the node can't know which invites of version 0.3.0 are revoked.
+    /// True while the node can't know which self-contained invites are revoked.
     case holdsOldInvites(Bool)
     /// The first word of devices' names.
     case fleet(String, isPresent: Bool)

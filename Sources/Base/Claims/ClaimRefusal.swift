@@ -5,7 +5,7 @@ public struct ClaimRefusal: Error, Equatable, Sendable {
     public enum Reason: CaseIterable, Sendable {
         case invalid, noToken, token, tenantToken, tenant, reserved, routed, notOffered, tooLong
         case taken, noFreePort, sharedPort, tokenLimit, tenantLimit, full
-        case noStateFolder, noClusterKey, cannotSave, oldNode, joining, upgrading
+        case noStateFolder, noClusterKey, cannotSave, joining, upgrading
     }
 
     public var reason: Reason
@@ -24,7 +24,7 @@ public struct ClaimRefusal: Error, Equatable, Sendable {
         case .noToken, .token, .tenantToken, .tenant, .reserved, .routed, .notOffered: 403
         case .tokenLimit, .tenantLimit, .noStateFolder, .noClusterKey: 403
         case .taken, .noFreePort, .sharedPort, .full: 409
-        case .cannotSave, .oldNode, .joining, .upgrading: 503
+        case .cannotSave, .joining, .upgrading: 503
         }
     }
 
@@ -59,7 +59,6 @@ public struct ClaimRefusal: Error, Equatable, Sendable {
         case .noStateFolder: "the server cannot store claims; the operator must set server.state_dir"
         case .noClusterKey: "the cluster has no key; the operator must set cluster.gossip.secret_keys"
         case .cannotSave: "the server cannot use its server.state_dir; its log says why"
-        case .oldNode: "a node of the cluster runs a version without routes and claims; the operator must upgrade it"
         case .joining: "the server has not joined its cluster yet"
         case .upgrading: "the server is being upgraded"
         }

@@ -4,7 +4,9 @@
 
 import PikoConfig
 import PikoJSON
+internal import PikoMigrations
 import PikoNodeState
+internal import PikoOwners
 import PikoRecords
 import PikoServerSettings
 
@@ -23,7 +25,7 @@ struct ChartState {
         ]
         + ["proxy_protocol", "tls.cert", "tls.key", "tls.certs"].flatMap { ["proxy.\($0)", "upstream.\($0)"] }
     private static let machineFiles = [
-        StoredSettings.nodeName, StoredSettings.clusterKeyName, RecordsKey.fileName, NodeAddress.Origin.fileName, "peers",
+        StoredSettings.nodeName, StoredSettings.clusterKeyName, RecordsKey.fileName, NodeAddress.Origin.fileName, FormsOf0_4_0.peersFile,
     ]
     private static let replacedKinds: Set<RecordKind> = [.node, .settings, .settingsField, .tokenKey]
 
@@ -64,7 +66,8 @@ struct ChartState {
         do {
             let former = try saved[RecordFile.name].map { try RecordFile(reading: $0).map.all } ?? []
             map.insert(former.filter { !replacedKinds.contains($0.key.kind) })
-            try map.apply(keys + [.set(.sharedSettings, settings.json.documentBytes)], as: RecordAuthor(node: "restore", run: run))
+            let base = FieldRecords.markedAsCopy(settings.json)
+            try map.apply(keys + [.set(.sharedSettings, base.documentBytes)], as: RecordAuthor(node: "restore", run: run))
         } catch {
             throw ConfigError("cannot restore the records: \(error)")
         }

@@ -4,6 +4,7 @@ import PikoBase
 import PikoConfig
 import PikoHelpers
 import PikoJSON
+internal import PikoMigrations
 import PikoNodeState
 import PikoOwners
 import PikoReactor
@@ -95,6 +96,7 @@ enum RestoreCommand {
 
     private static func state(of archive: BackupArchive, at path: String) throws(CommandFailure) -> [String: [UInt8]] {
         var files = archive.files(in: "state")
+        if let problem = files[StoredFormat.fileName].flatMap(StoredFormat.problem) { throw CommandFailure("piko: \(path) \(problem)") }
         try checkRecords(files[RecordFile.name], of: path)
         // The cluster may have imported these totals from that node already.
         if let usage = files[NodeFiles.usage].flatMap(JSONValue.init(document:)) {

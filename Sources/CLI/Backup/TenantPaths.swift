@@ -14,7 +14,7 @@ enum TenantPaths {
         let text = file.bytes
         guard let root = try? YAML.read(text.span, variables: file.variables, limits: YAMLLimits()) else { return bytes }
         let changed = rewrite(root, key: "", map)
-        let isUnchanged = changed == root && text == plain && YAML.storable(plain) == plain
+        let isUnchanged = changed == root && text == plain
         return isUnchanged ? bytes : Array(YAML.write(changed).utf8)
     }
 

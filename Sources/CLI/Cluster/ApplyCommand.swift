@@ -64,7 +64,8 @@ enum ApplyCommand {
         // The settings have used up standard input, so the answer comes from the terminal that shows the question.
         if invocation.arguments[0] == "-", ProgramEnvironment.isTerminal(2) { dup2(2, 0) }
         let mayAsk = try !isSet("yes", invocation) && ProgramEnvironment.isTerminal(0)
-        if mayAsk, let plan = try plan(for: request.json, invocation) {
+        if mayAsk {
+            let plan = ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request.json))
             try confirm(plan)
             request.confirmed = plan.unguarded
         }
@@ -76,16 +77,6 @@ enum ApplyCommand {
         let isPrinted = print(lines + effects(of: answer, local: local), answer)
         if let failure = answer.failure { throw CommandFailure("piko: \(failure)") }
         return isPrinted && nodes.allSatisfy(\.complaint.isEmpty) ? 0 : 1
-    }
-
-    /// Nil from a server of version 0.4.0, which makes no plan. Any other failure must not skip the question.
-    private static func plan(for request: JSONValue, _ invocation: Invocation) throws(CommandFailure) -> ApplyAnswer? {
-        do throws(CommandFailure) {
-            return ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request))
-        } catch {
-            guard error.message.contains("unknown command") else { throw error }
-            return nil
-        }
     }
 
     static func isSet(_ flag: String, _ invocation: Invocation) throws(CommandFailure) -> Bool {

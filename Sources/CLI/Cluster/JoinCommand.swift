@@ -84,8 +84,6 @@ enum JoinCommand {
             return try GuestCall.ask(peer, token, request)
         }
         let plan = try ask(.plan)
-        // Version 0.4.0 knows no steps.
-        if plan["keys"] != nil { return (plan, "") }
         try JoinTrial(plan: plan, own: address).run(invocation, peer: peer) { details throws(CommandFailure) in try ask(.knock, details) }
         let trials = MemberTrials(own: address, invocation: invocation)
         let warnings = try trials.warnings(about: plan["members"]?.array ?? []) { step, details throws(CommandFailure) in

@@ -18,7 +18,7 @@ struct MemberTrials {
 
     private static let timeMax = Duration.seconds(60)
 
-    /// `members`: the list in the inviting node's plan. Versions before 0.9.0 send none.
+    /// `members`: the list in the inviting node's plan.
     func warnings(about members: [JSONValue], ask: Ask) throws(CommandFailure) -> String {
         let deadline = SystemClock.now + Self.timeMax
         var text = ""
@@ -39,7 +39,7 @@ struct MemberTrials {
                 try ask(.knock, details.updating(fields: ["node": member["id"]]))
             }
         } catch {
-            // The node is too old to take part, or the inviting node can't reach it.
+            // The inviting node can't reach it.
             return try JoinTrial(plan: member, own: own).testWithoutHelp()
         }
     }

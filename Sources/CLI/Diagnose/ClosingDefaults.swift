@@ -3,7 +3,7 @@
 import PikoConfig
 import PikoServerSettings
 
-/// Version 0.11.0 let those visitors in, so an operator reads these lines before an upgrade.
+/// The previous release let those visitors in, so an operator reads these lines before an upgrade.
 enum ClosingDefaults {
     /// `config` has all tenants.
     static func lines(_ config: ServerConfig, hasPublicAddress: Bool) -> [String] {

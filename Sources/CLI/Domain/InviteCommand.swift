@@ -5,6 +5,7 @@ internal import PikoConfig
 internal import PikoDocuments
 internal import PikoHelpers
 internal import PikoJSON
+internal import PikoNodeState
 internal import PikoOwners
 internal import PikoReactor
 internal import PikoServerSettings
@@ -46,6 +47,7 @@ struct InviteCommand {
                 --domain NAME, or name its folder with --server.state-dir. piko users finds a running server without its folder
                 """)
         }
+        if let problem = FolderFormat.problem(of: files.folder) { throw CommandFailure("piko: \(problem)") }
         (self.name, self.config, self.files) = (name, config, files)
         let text: String
         do throws(SystemError) {
@@ -69,7 +71,7 @@ struct InviteCommand {
 
     private var stored: InviteFiles { InviteFiles(name: name, files: OwnerFiles(folder: files.folder), terms: terms) }
 
-    /// Nil if the server of this state folder is stopped, has an older version, or has no control socket.
+    /// Nil if the server of this state folder is stopped, or has no control socket.
     private func ask(_ given: LocalInviteRequest) throws(CommandFailure) -> LocalInviteAnswer? {
         if terms.controlSocket.isEmpty { return nil }
         var request = given
@@ -101,7 +103,7 @@ struct InviteCommand {
             nodes(answer.unreachable).map { "These nodes are unreachable, and get the change when they return: \($0)." },
             answer.isSuspended == true ? "Warning: \(name) is suspended; see piko users --help." : nil,
             answer.failure.map { "piko: \($0)" },
-            config.revokes ? nodes(answer.tooOld).map { "Copy \(terms.revocationFile) to the nodes with an older version: \($0)." } : nil,
+            config.revokes ? nodes(answer.tooOld).map { "Copy \(terms.revocationFile) to the nodes whose version is too old: \($0)." } : nil,
         ]
         for case let line? in lines { Output.complain(VisibleText.escaping(line) + "\n") }
         return answer.failure == nil
@@ -114,7 +116,7 @@ struct InviteCommand {
         let order = InviteOrder(for: name, lasting: config.expires, isForSSH: ssh != nil)
         let (token, answer) = try issue(order)
         if answer == nil || answer?.isOldKind == true {
-            let reason = answer == nil ? "the server is stopped, older, or without a control socket" : "the cluster cannot store users now"
+            let reason = answer == nil ? "the server is stopped, or without a control socket" : "the cluster cannot store users now"
             Output.complain("Note: \(reason). So this is an invite of the old kind, which carries its own permissions.\n")
         }
         let expiry = order.expiry.map { "until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? "with no expiry"
@@ -187,7 +189,7 @@ struct InviteCommand {
         text += answer == nil ? ".\n" : ", and the hosts and ports are free.\n"
         if hadKey { text += "The SSH key is removed.\n" }
         if answer == nil {
-            text += "This server is stopped or has an older version. In a cluster, revoke \(name) on another node too, or copy "
+            text += "This server is stopped. In a cluster, revoke \(name) on another node too, or copy "
             text += "\(VisibleText.escaping(terms.revocationFile)) to all nodes.\n"
         }
         return (text, answer)

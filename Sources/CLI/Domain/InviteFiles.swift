@@ -1,4 +1,4 @@
-// `piko server invite` when no server with records answers: it is stopped, or runs version 0.3.0. The command then works on the files of
+// `piko server invite` when no server answers. The command then works on the files of
 // the state folder, which the server imports.
 //
 // Each invite's `jti` is recorded, and revoking lists those. Revoking by `sub` would also end later invites for the same name.

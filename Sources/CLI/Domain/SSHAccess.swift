@@ -101,7 +101,7 @@ struct SSHAccess {
         }
     }
 
-    /// Lets a line's key end with its token. This also mends the lines of version 0.3.0, which have no end.
+    /// Lets a line's key end with its token. This also mends stored lines that have no end.
     private static func expiring(_ line: String) -> String {
         SSHRules.line(line) {
             guard let file = SSHRules.tokenFile(of: line), let token = try? SecretFile.read(file, "", FileContents.readFile),

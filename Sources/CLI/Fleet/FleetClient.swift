@@ -111,12 +111,10 @@ final class FleetClient {
         return reached
     }
 
-    /// An older server answers with the page, which names no nodes.
     func nodesOfSocket() throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
         let answer = FleetNodes(try askSocket(FleetRequest(page: "0", listsNodes: true)))
-        guard let live = answer.live else { return [("local", true)] }
         if !config.status.forward.isEmpty { return [(config.status.forward, true)] }
-        return live.map { ($0, true) } + (answer.unreachable ?? []).map { ($0, false) }
+        return (answer.live ?? []).map { ($0, true) } + (answer.unreachable ?? []).map { ($0, false) }
     }
 
     private func askSocket(_ question: FleetRequest) throws(CommandFailure) -> JSONValue {

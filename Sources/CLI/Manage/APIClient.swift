@@ -74,14 +74,6 @@ struct APIClient {
         return answer.status == Refusal.Kind.unknown.rawValue ? nil : try Self.body(of: answer)
     }
 
-    /// A server of version 0.4.0 replaces the lists that an invite names, so it must get the user's grants too.
-    func keepGrants(of path: String, in change: inout UserChange) throws(CommandFailure) {
-        let lists = [\UserChange.hosts, \.ports, \.reach].filter { change[keyPath: $0] != nil }
-        guard !lists.isEmpty, AccessDocument(try call(.get, "access")).version == nil, let user = try find(path) else { return }
-        let current = UserDocument(user).stored.settings
-        for list in lists { change[keyPath: list] = Set(current[keyPath: list] ?? []).union(change[keyPath: list] ?? []).sorted() }
-    }
-
     var isLocal: Bool { if case .socket = way { true } else { false } }
 
     /// The items of all pages.
@@ -100,6 +92,7 @@ struct APIClient {
         guard body?.documentBytes.count ?? 0 <= Self.bodyBytesMax else {
             throw CommandFailure("piko: the settings are larger than \(Self.bodyBytesMax) bytes")
         }
+        if method != .get, !isLocal { try checkRelease() }
         let deadline = SystemClock.now + Questioner.timeMax
         while true {
             let answer = try sendOnce(method, "/api/v1/" + path, body)
@@ -108,18 +101,22 @@ struct APIClient {
         }
     }
 
+    /// The control socket has its own check.
+    private func checkRelease() throws(CommandFailure) {
+        let version = AccessDocument(try call(.get, "access")).version
+        do {
+            try ServerRelease.check(version)
+        } catch {
+            throw CommandFailure("piko: \(error.message)")
+        }
+    }
+
     private func sendOnce(_ method: Method, _ target: String, _ body: JSONValue?) throws(CommandFailure) -> (status: Int, body: JSONValue) {
         switch way {
         case .socket(let config):
             let request = JSONValue(fields: ["method": .string("\(method.name)"), "target": .string(target), "body": body])
-            do throws(CommandFailure) {
-                let answer = try ControlCommand.answer("api", config, request.allMembers)
-                return (Int(answer.number("status")), answer["body"] ?? .null)
-            } catch {
-                // Servers before version 0.4.0 give only these words.
-                guard error.message.hasSuffix("unknown command \"api\"") else { throw error }
-                throw Self.tooOld
-            }
+            let answer = try ControlCommand.answer("api", config, request.allMembers)
+            return (Int(answer.number("status")), answer["body"] ?? .null)
         case .port(let config):
             let fields = ["Content-Type: application/json"] + (config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"])
             let url = config.url
@@ -127,7 +124,7 @@ struct APIClient {
             do throws(CommandFailure) {
                 let answer = try Questioner().send(request, to: url, secure: try StatusCommand.secure(config))
                 guard let value = try? JSONValue.parse(answer.body.span, bytesMax: Questioner.answerBytesMax) else {
-                    throw CommandFailure("status \(answer.status) without JSON; is this the admin port of Piko 0.4 or later?")
+                    throw CommandFailure("status \(answer.status) without JSON; is this the admin port of a Piko server?")
                 }
                 return (answer.status, value)
             } catch {

@@ -137,7 +137,7 @@ struct ManageCommand {
     {
         let isDryRun: Bool = try value(Self.dryRun.name) ?? false
         var answer = try client.call(method, isDryRun ? path + "/dry-run" : path, body)
-        // Servers up to version 0.9.0 don't say it, and a removal that succeeds is always a change.
+        // A removal that succeeds is always a change.
         if Receipt(answer).isChanged == nil { answer = answer.updating(fields: ["changed": .bool(true)]) }
         return print(answer, saying: isDryRun ? "This was a dry run; nothing has changed." : sentence(answer), hint: hint(answer))
     }

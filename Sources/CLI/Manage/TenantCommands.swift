@@ -94,8 +94,6 @@ enum TenantCommands {
         case "tokens": return try TenantTokenCommands.list(command, path)
         case "new-keys": return try TenantTokenCommands.replaceKeys(command, path)
         case "revoke":
-            // A server of version 0.4.0 accepts a mistyped name.
-            _ = try client.call(.get, path)
             var entry = RevocationRequest()
             entry.id = try command.value("jti")
             entry.subject = try command.value("sub")

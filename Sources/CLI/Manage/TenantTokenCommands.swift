@@ -11,7 +11,7 @@ import PikoWire
 
 enum TenantTokenCommands {
     private static let tenant = [ArgumentSpec(name: "NAME", help: "The tenant.")]
-    private static let gaps = "The list omits self-signed tokens, tokens from before version 0.7.0, and tokens made while it was full."
+    private static let gaps = "The list omits self-signed tokens, and others that no node has recorded, for example while it was full."
 
     static let tokens = ManageCommand.spec(
         "tokens", "List a tenant's tokens.", "Shows each token's holder, expiry and state. \(gaps)", arguments: tenant,

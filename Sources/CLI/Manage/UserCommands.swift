@@ -123,14 +123,13 @@ enum UserCommands {
         let suspends = command.verb == "suspend"
         let answer = try command.client.call(.patch, path, JSONValue(fields: ["suspended": .bool(suspends)]))
         if suspends { return command.print(answer, saying: "Suspended \(command.name).") }
-        let delay = "Its agents reconnect within ten minutes, or at once if they are restarted. Those before 0.6.0 may take an hour."
+        let delay = "Its agents reconnect within ten minutes, or at once if they are restarted."
         return command.print(answer, saying: "Resumed \(command.name).", hint: delay)
     }
 
     private static func invite(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         var request = UserSettings()
         request.change = try command.request(UserChange.self)
-        try command.client.keepGrants(of: path, in: &request.change)
         request.lifetime = try command.lifetime()
         let answer = try command.client.call(.post, path + "/invites", request.json)
         let validity = ManageCommand.validity(InviteDocument(answer).expires)

@@ -125,7 +125,7 @@ struct YAMLCursor {
                     throw failure("a tab is not allowed as indentation; use spaces")
                 }
             default:
-                if isAtEndMark, limits.grammar == .current { return try passEnd() }
+                if isAtEndMark, !limits.isStrict { return try passEnd() }
                 return try refuseMark()
             }
         }

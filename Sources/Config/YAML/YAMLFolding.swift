@@ -13,7 +13,7 @@ extension YAMLCursor {
         let inFlow = surroundings != .block
         var text = try plain(inFlow: inFlow)
         // Between square brackets, a second line is more often an item that lacks its comma.
-        guard limits.grammar == .current, surroundings != .flowList else { return text }
+        guard !limits.isStrict, surroundings != .flowList else { return text }
         while true {
             let end = place
             guard let line = try plainContinuation(inFlow: inFlow) else {
@@ -47,7 +47,7 @@ extension YAMLCursor {
         at += 1
         var end = try quotedLine(quote, into: &text)
         while end != .quote {
-            guard limits.grammar == .current else { throw YAMLError("the quote is not closed on its line", at: start) }
+            guard !limits.isStrict else { throw YAMLError("the quote is not closed on its line", at: start) }
             let blankLines = skipLineBreaks()
             guard isAtContinuation else { throw Self.openQuote(at: start) }
             if blankLines == 0, end == .lineBreak { text.append(UInt8(ascii: " ")) }

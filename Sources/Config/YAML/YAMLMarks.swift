@@ -25,7 +25,7 @@ extension YAMLCursor {
         }
         at += 3
         skipSpaces()
-        if limits.grammar == .current, "[{".utf8.contains(byte) { return }
+        if !limits.isStrict, "[{".utf8.contains(byte) { return }
         guard isLineOver else { throw failure("nothing may follow \"---\" on its line") }
         try endLine()
     }
@@ -41,7 +41,7 @@ extension YAMLCursor {
     private mutating func passDirective() throws(YAMLError) {
         let refusal = failure("directives (\"%\") are not supported; remove the line")
         let name = "%YAML ".utf8
-        guard limits.grammar == .current, column == 0, bytes[at...].starts(with: name) else { throw refusal }
+        guard !limits.isStrict, column == 0, bytes[at...].starts(with: name) else { throw refusal }
         at += name.count
         skipSpaces()
         guard ["1.1", "1.2"].contains(where: { bytes[at...].starts(with: $0.utf8) }), isBlank(at + 3) else { throw refusal }

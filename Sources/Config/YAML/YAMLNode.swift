@@ -98,14 +98,6 @@ public struct YAMLEntry: Equatable, Sendable {
     }
 }
 
-/// Which forms a text may use.
-package enum YAMLGrammar: Sendable {
-    case current
-    /// For files that Piko stores or sends, because version 0.9.0 must read them too. It lacks plain and quoted scalars over
-    /// several lines, "%YAML", "...", and flow values that start with a colon.
-    case stored
-}
-
 /// How large a text may be. A configuration that reaches these is a mistake, and the reader's memory and stack are
 /// bounded by them.
 public struct YAMLLimits: Sendable {
@@ -117,7 +109,8 @@ public struct YAMLLimits: Sendable {
     public var nodesMax = 65_536
     /// The length of a key.
     public var keyBytesMax = 256
-    package var grammar = YAMLGrammar.current
+    /// Refuses plain and quoted scalars over several lines, "%YAML", "...", and flow values that start with a colon.
+    package var isStrict = false
 
     public init() {}
 }

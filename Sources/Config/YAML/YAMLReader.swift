@@ -26,14 +26,6 @@ public enum YAML {
             throw variables.explaining(error)
         }
     }
-
-    /// The same document in the `stored` grammar. A text that needs no change keeps its comments, and an invalid one stays as it is.
-    package static func storable(_ text: [UInt8]) -> [UInt8] {
-        var stored = YAMLLimits()
-        stored.grammar = .stored
-        guard (try? read(text.span, limits: stored)) == nil, let root = try? read(text.span) else { return text }
-        return Array(write(root).utf8)
-    }
 }
 
 /// Builds the tree of one text. Block collections are read here, flow collections and anchors in extensions beside this file.

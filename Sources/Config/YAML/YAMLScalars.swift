@@ -128,7 +128,7 @@ extension YAMLCursor {
             if isBlank(at + 1) || (inFlow && Self.isFlowMark(bytes[at + 1])) {
                 throw failure("a list's item (\"- \") is not allowed here")
             }
-        case UInt8(ascii: ":") where inFlow && limits.grammar == .current && !isValueEnd(inFlow: true):
+        case UInt8(ascii: ":") where inFlow && !limits.isStrict && !isValueEnd(inFlow: true):
             break
         case UInt8(ascii: "?"), UInt8(ascii: ":"):
             if inFlow || isBlank(at + 1) {

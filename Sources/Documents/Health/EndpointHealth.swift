@@ -156,7 +156,7 @@ package struct EndpointHealth {
     private var isReportedDown: Bool { agents > 0 && impaired.count(where: { $0.reportsDown == true }) >= agents }
 
     private var failureLevel: FailureLevel {
-        // `failedRequests` may cover more than a minute. But only it counts for TCP, and for nodes before version 0.7.0.
+        // `failedRequests` may cover more than a minute. But only it counts for TCP.
         let failures = recentErrors > 0 ? min(recentErrors, failedRequests) : failedRequests
         return FailureLevel(failures: failures, requests: recentRequests, isReportedDown: isReportedDown)
     }

@@ -1,5 +1,5 @@
 // Facts that travel in a node's endpoint slots, so that the gossip format stays the same. No endpoint's name starts with a slash.
-// Released nodes therefore store and relay notes as endpoints that no request can name.
+// Nodes therefore store and relay notes as endpoints that no request can name.
 
 public import PikoBase
 

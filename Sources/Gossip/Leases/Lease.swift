@@ -42,7 +42,7 @@ public struct Lease: Equatable, Sendable {
         return parts.count > 1 ? parts[0] : ""
     }
 
-    /// Tells apart the tenants that have had one name. It is random in a lease from before version 0.5.0.
+    /// Tells apart the tenants that have had one name. In some stored leases it is random.
     public var tenantMark: UInt32 {
         get { UInt32(holder >> 32) }
         set { holder = UInt64(newValue) << 32 | holder & Self.subjectMask }

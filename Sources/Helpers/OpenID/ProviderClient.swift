@@ -53,7 +53,7 @@ final class ProviderClient {
         let value = if let claims { claims.identity.text } else { try url("authorization_endpoint") }
         var details = claims?.details ?? LoginDetails()
         details.offersGroupsScope = document["scopes_supported"]?.array?.contains(.string("groups")) == true
-        return job.wantsDetails ? "\(value)\n\(details.text)" : value
+        return "\(value)\n\(details.text)"
     }
 
     /// A URL of the discovery document.

@@ -17,7 +17,7 @@ public struct UsageRequest: Equatable, Sendable {
             writer.count(version.runs)
             writer.number(version.weight)
         }
-        // Version 0.5.0 stops reading here.
+        // A stored sheet may end here.
         for (name, version) in known where version.noAgent > 0 {
             writer.number(name)
             writer.number(version.noAgent)
@@ -81,7 +81,7 @@ extension UsageAccount {
         var extra = ExtraRows(of: Array(ledger.sheets.values))
         extra.add(own, as: "own")
         extra.add(entered, as: "entered")
-        // Version 0.5.0 ignores the names in this list that are no tenant's.
+        // The extra rows stand in this list under names that no tenant can have.
         writer.rows(entered.merging(extra.rows) { first, _ in first })
         writer.sheets(Array(ledger.sheets.values))
         writer.number(writer.hash)

@@ -6,7 +6,7 @@ public struct UsageRow: Equatable, Sendable {
     public enum Column: Int, CaseIterable, Sendable {
         case requests, errors, refused, connections, bytesIn, bytesOut, tunnelMilliseconds, noAgent
 
-        /// The columns of a stored row. Version 0.5.0 knows no others, so `noAgent` travels apart.
+        /// The columns of a stored row. The format has no room for others, so `noAgent` travels apart.
         static let stored = allCases.filter { $0 != .noAgent }
     }
 

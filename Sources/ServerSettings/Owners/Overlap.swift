@@ -101,7 +101,7 @@ extension OwnerMap {
         var found = OperatorEndpoints(config).mistakes(beside: users)
         for (index, tenant) in config.upstream.tenants.enumerated() where !tenant.isFromFile && tenant.source == .file {
             let owner = Owner(tenant)
-            // Version 0.4.0 accepted a domain on a user's endpoint, which must not stop an upgrade. `contestedHosts` lists it.
+            // A stored domain may lie on a user's endpoint, which must not stop an upgrade. `contestedHosts` lists it.
             let host = owner.hosts.lazy.compactMap { map.overlap(of: $0, isStrict: false) }.first
             guard let overlap = host ?? map.overlap(ofPorts: owner.ports) else { continue }
             found.append("upstream.tenants.\(index).\(overlap.key): \(overlap.reason); remove it from one of them")

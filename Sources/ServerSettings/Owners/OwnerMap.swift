@@ -73,7 +73,7 @@ public struct OwnerMap: Sendable {
         return place
     }
 
-    /// The oldest comes first, and has the hosts. Version 0.4.0 let tenants share a public URL. The operator's is for everybody.
+    /// The oldest comes first, and has the hosts. Stored tenants may share a public URL. The operator's is for everybody.
     func tenants(sharing domains: [Holding]) -> [OwnerName] {
         domains.contains { $0.owner == .operator } ? [] : configured.oldestFirst(Array(Set(domains.map(\.owner))))
     }

@@ -67,7 +67,7 @@ enum RouteCheck {
         return nil
     }
 
-    /// Removes the routes for the server's own names, and returns a mistake for each. 0.3.0 started with them.
+    /// Removes the routes for the server's own names, and returns a mistake for each. A stored file may have them.
     static func removeOwnHosts(from config: inout ServerConfig) -> [ToleratedError] {
         let own = OwnHosts(config)
         // The operator may route the other names.

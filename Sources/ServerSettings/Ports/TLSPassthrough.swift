@@ -11,7 +11,7 @@ public enum TLSPassthrough: Sendable {
 
     public var isEnabled: Bool { self != .off }
 
-    /// The key's value. It is false for `exceptFileTenants`, because a file or an older program that reads true would open those tenants.
+    /// The key's value. It is false for `exceptFileTenants`, because a file or a program that reads true would open those tenants.
     var isOn: Bool {
         get { self == .on }
         set { self = newValue ? .on : .off }

@@ -44,9 +44,6 @@ extension TenantConfig {
         }
     }
 
-    /// Whether released builds would refuse the tenant. They allow 1,000 values, and count the keys towards the size limit.
-    public var isLarge: Bool { Self.isLarge(flattened) }
-
     /// A message to a worker has at most 2,048 values and 128 KiB, including its header and the tenant's name.
     var fitsOneMessage: Bool {
         let pairs = packed
@@ -57,7 +54,7 @@ extension TenantConfig {
 
     private static func encodedBytes(_ pairs: [(String, String)]) -> Int { pairs.reduce(0) { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 } }
 
-    /// Marks the key of a list item that is never joined or split. Version 0.3.0 skips such a key, and would misread the item.
+    /// Marks the key of a list item that is never joined or split.
     private static let wholeMark = ".item"
 
     /// Like `flattened`, but fits into one message to a worker: a large tenant's list items are joined with commas.
@@ -79,16 +76,11 @@ extension TenantConfig {
 
     /// Turns what `packed` returned, possibly in another version, into what `flattened` returned.
     public static func unpacked(_ pairs: [(String, String)]) -> [(String, String)] {
-        func items(splitting: Bool) -> [(String, String)] {
-            pairs.flatMap { path, text -> [(String, String)] in
-                if path.hasSuffix(wholeMark) { return [(String(path.dropLast(wholeMark.count)), text)] }
-                guard splitting, isList(path) else { return [(path, text)] }
-                return text.utf8.split(separator: comma).map { (path, String(decoding: $0, as: UTF8.self)) }
-            }
+        pairs.flatMap { path, text -> [(String, String)] in
+            if path.hasSuffix(wholeMark) { return [(String(path.dropLast(wholeMark.count)), text)] }
+            guard isList(path) else { return [(path, text)] }
+            return text.utf8.split(separator: comma).map { (path, String(decoding: $0, as: UTF8.self)) }
         }
-        // Version 0.3.0 marks no items, but it joins only those of a large tenant. A later version's keys hide the size.
-        let split = items(splitting: true)
-        return isLarge(split) || split.contains { byPath[$0.0] == nil } ? split : items(splitting: false)
     }
 
     private static let comma = UInt8(ascii: ",")

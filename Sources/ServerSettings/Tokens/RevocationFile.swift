@@ -5,6 +5,7 @@
 //     - {sub: device-17, tenant: acme}
 
 public import PikoConfig
+internal import PikoMigrations
 import Synchronization
 
 /// A token, or all tokens of a subject, that are not accepted any more.
@@ -57,21 +58,17 @@ public enum RevocationFile {
         try RevocationMemo.shared.withLock { memo throws(ConfigError) in try memo.parse(file) }
     }
 
-    /// Ends the lines that versions 0.4.0 and 0.5.0 wrote for a rollback. They are skipped.
-    public static let obsoleteMark = "  # only for version 0.3.0"
-
     /// The entries of a file that was read; nil if it is blank.
     public static func parse(_ file: ConfigFile) throws(ConfigError) -> [Revocation]? {
         if file.isBlank { return nil }
-        let mark = Array(obsoleteMark.utf8)
         let lines = withoutEmptyList(file.normalised.bytes).split(separator: 0x0a, omittingEmptySubsequences: false)
-        let kept: [ArraySlice<UInt8>] = lines.map { $0.suffix(mark.count) == mark[...] ? [] : $0 }
+        let kept: [ArraySlice<UInt8>] = lines.map { FormsOf0_5_0.isRollbackLine($0) ? [] : $0 }
         let rest = ConfigFile(name: file.name, bytes: Array(kept.joined(separator: [0x0a])))
         return rest.isBlank ? [] : try entries(rest)
     }
 
     /// A new file holds `[]`, and people add their entries below it. This removes the brackets if entries follow, which makes the file
-    /// valid YAML, also for version 0.6.0. Lines keep their numbers.
+    /// valid YAML. Lines keep their numbers.
     public static func withoutEmptyList(_ bytes: [UInt8]) -> [UInt8] {
         func content(_ line: ArraySlice<UInt8>) -> String {
             String(decoding: line.prefix { $0 != UInt8(ascii: "#") }.filter { $0 > 0x20 }, as: UTF8.self)
@@ -84,7 +81,8 @@ public enum RevocationFile {
 
     private static func entries(_ file: ConfigFile) throws(ConfigError) -> [Revocation] {
         var limits = YAMLLimits()
-        limits.grammar = .stored
+        // A folded value would turn two entries into one that revokes nothing.
+        limits.isStrict = true
         limits.textBytesMax = bytesMax
         limits.nodesMax = 4 * countMax + 1
         let root: YAMLNode

@@ -18,7 +18,7 @@ package struct AddedRule: Equatable, Sendable {
         rule = GuardList.entry(pairs.filter { GuardList.Option(rawValue: $0) == nil }.joined(separator: "&"))
     }
 
-    /// Version 0.5.0 can't read a rule with options, and so closes the endpoints that it matches.
+    /// A node that can't read a rule's options closes the endpoints that it matches.
     package var storedText: String {
         ([rule.settingText] + options.map(\.rawValue).sorted()).joined(separator: "&")
     }

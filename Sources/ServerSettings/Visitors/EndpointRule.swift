@@ -229,6 +229,6 @@ public struct EndpointRule: SettingItem {
 }
 
 extension [EndpointRule] {
-    /// Whether an entry has the key `affinity`, which version 0.10.0 can't read.
+    /// Whether an entry has the key `affinity`.
     public var setAffinity: Bool { contains { $0.affinity != nil } }
 }

@@ -71,7 +71,7 @@ public struct GuardList: Equatable, Sendable {
         return closed
     }
 
-    /// Lines that replace all lists of a worker. They don't repeat the lists that it has as `known`, which version 0.5.0 can't follow.
+    /// Lines that replace all lists of a worker. They don't repeat the lists that it has as `known`.
     public static func lines(of lists: [GuardList], after known: [GuardList] = []) -> [String] {
         let changed = Array.withoutCommonEnds(known, lists, by: ==).new
         var lines = ["begin"]

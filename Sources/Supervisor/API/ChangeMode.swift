@@ -22,7 +22,7 @@ extension Operation {
         return path.hasSuffix("/dry-run")
     }
 
-    /// The row of a change, and the row of its dry run. That has a path of its own, because version 0.5.0 would ignore a parameter and
+    /// The row of a change, and the row of its dry run. That has a path of its own, because a server might ignore a parameter and
     /// make the change.
     static func withDryRun<Input, Answer>(
         _ id: String, _ entrance: (String) -> Entrance, _ path: String, audit action: String, parameters: [Parameter] = [],

@@ -47,7 +47,7 @@ struct OperationTable {
         }
     }
 
-    /// Older nodes ignore such a parameter and make the change, so no client may come to rely on it.
+    /// Ignoring such a parameter would make the change.
     private func refuseDryRunParameter(in target: APITarget, of operation: Operation, method: String) throws(Refusal) {
         guard let parameter = target.dryRunParameter, !operation.isDryRun else { return }
         let hasDryRun = operations.contains { $0.isDryRun && $0.method(at: target.segments + ["dry-run"]) == method }

@@ -228,7 +228,6 @@ struct TenantOperations: OperationSource {
         let file = inFile(tenant.name)
         if let file { try TenantAdoption.check(config, against: file, in: records.map) }
         if isNew, file != nil || hadFile(config) {
-            try records.roster.require(.access, for: "name")
             tenant.adoptedFileID = records.map.fileID(ofTenant: tenant.name)
             config = try tenant.config()
         }
@@ -241,14 +240,12 @@ struct TenantOperations: OperationSource {
         var plan = Plan(tenant: tenant, result: try store.stored.check(config, in: store.intended))
         let former = isNew ? file : try? old.config()
         try owners.check(config, replacing: former, among: plan.result.owners)
-        if config.endpoints.setAffinity, former?.endpoints.setAffinity != true { try records.roster.require(.affinity, for: "endpoints") }
         try Self.refuseOpenings(tenant, config, after: old, formerRules: former?.endpoints ?? [])
         if isNew {
             plan.changes = [tenant.copy] + TenantSuccession.arrival(of: config, in: records.map)
         } else {
             // A PUT repeats what a GET has shown, which leaves out the guards of a concurrent write.
-            let isMixed = !records.standing.formerVersions.isEmpty
-            plan.changes = tenant.changes(since: old, naming: { patch?[$0] != nil }, yieldsToOlderNodes: isMixed)
+            plan.changes = tenant.changes(since: old, naming: { patch?[$0] != nil })
         }
         return plan
     }

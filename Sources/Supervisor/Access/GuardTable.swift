@@ -15,7 +15,7 @@ final class GuardTable: NodeFeature {
     private(set) var lists: [GuardList] = []
     private var added: [RecordKey: [GuardList]] = [:]
     /// The workers that this program has started. They have `lists`, and understand a difference.
-    private(set) var ownWorkers: Set<UInt32> = []
+    private var ownWorkers: Set<UInt32> = []
     /// The last shared settings that this version could read.
     private var settings: SettingsRecords?
     private var contests: [String: UInt64] = [:]

@@ -1,4 +1,4 @@
-// The guards that the settings don't spell out, and that version 0.11.0 would not enforce.
+// The guards that the settings don't spell out, and that the previous release would not enforce.
 
 import PikoBase
 import PikoConfig
@@ -6,7 +6,7 @@ import PikoControl
 import PikoServerSettings
 import PikoTelemetry
 
-/// Lists each `InheritedGuard` as a problem, and finds the uses of `Capability.safeDefaults`.
+/// Lists each `InheritedGuard` as a problem, and finds what keeps a node from going back.
 final class ImpliedGuards: NodeFeature {
     private let lifecycle: Lifecycle
     private let guards: GuardTable
@@ -35,12 +35,12 @@ final class ImpliedGuards: NodeFeature {
         return inherited.prefix(Self.problemsMax).map { Problem(.configuration, .warning, since: start, $0.warning) }
     }
 
-    var capabilityUses: [CapabilityUse] {
+    var rollbackObstacles: [RollbackObstacle] {
         let config = lifecycle.setup.config
-        var uses: [CapabilityUse] = []
+        var found: [RollbackObstacle] = []
         if let port = config.proxy.ports.first(where: \.lacksTenants) {
             let fault = "opens private tenants at the SNI port \(port.address.numbers.lowerBound)"
-            uses.append(CapabilityUse(capability: .safeDefaults, fault: fault, cure: "give that entry of proxy.ports tenants: public"))
+            found.append(RollbackObstacle(fault: fault, cure: "give that entry of proxy.ports tenants: public"))
         }
         // The node's own list may hide the cluster's, whose guards apply all the same.
         let hidden = guards.lists.filter { $0.source == .shared }.flatMap {
@@ -48,8 +48,8 @@ final class ImpliedGuards: NodeFeature {
         }
         if let entry = inherited.first ?? hidden.first {
             let fault = "serves \"\(entry.match)\" (\(entry.key)) without the guard of \"\(entry.guardMatch)\""
-            uses.append(CapabilityUse(capability: .safeDefaults, fault: fault, cure: "repeat the guard in that entry"))
+            found.append(RollbackObstacle(fault: fault, cure: "repeat the guard in that entry"))
         }
-        return uses
+        return found
     }
 }

@@ -15,8 +15,6 @@ struct RuleDraft {
     /// Whether the former guards go. Otherwise they stay, and their lists grow.
     let replaces: Bool
     let config: ServerConfig
-    /// Whether a node of version 0.5.0 may apply the rule.
-    let hasOlderNodes: Bool
 
     private static let bytesMax = 32_768
     private static let noLogin = "this server has no login; set login.providers first (docs/visitors.md)"
@@ -158,9 +156,9 @@ struct RuleDraft {
         if named != nil || staysNamed { added.options.insert(.namesProvider) }
     }
 
-    /// Version 0.5.0 uses the stored provider, and closes an endpoint whose other rules name another one.
+    /// The provider that the other rules of a single endpoint name.
     private var providerBeside: String? {
-        guard hasOlderNodes || !request.match.contains("*") else { return nil }
+        guard !request.match.contains("*") else { return nil }
         let pattern = EndpointPattern(request.match)
         let ofTenant = config.upstream.tenants.first { $0.id == NameSearch.tenant(request.match) }?.endpoints ?? []
         return (config.rules.endpoints + ofTenant).first { $0.hasLogin && EndpointPattern($0.match).mayOverlap(pattern) }?.login.provider

@@ -80,8 +80,7 @@ struct RuleOperations: OperationSource {
     private func write<Input>(_ request: RuleRequest, replaces: Bool, _ call: Call<Input, RuleDocument>, _ mode: ChangeMode) throws {
         let key = Self.key(request.match)
         let former = GuardTable.rules(in: records[key])
-        let hasOlderNodes = !records.roster.nodes(without: .access).isEmpty
-        let draft = RuleDraft(request: request, former: former, replaces: replaces, config: config, hasOlderNodes: hasOlderNodes)
+        let draft = RuleDraft(request: request, former: former, replaces: replaces, config: config)
         let added = try draft.rule()
         let before = baseline(of: EndpointPattern(added.rule.match))
         try check(pattern: added.rule.match, isServed: !before.endpoints.isEmpty)
@@ -95,7 +94,6 @@ struct RuleOperations: OperationSource {
         if before.endpoints.isEmpty { answer.receipt.warn("no connected endpoint matches \"\(added.rule.match)\"; check its spelling") }
         for warning in draft.warnings(about: added) { answer.receipt.warn(warning) }
         if let warning = result.warning { answer.receipt.warn(warning) }
-        if let warning = warningOfOldWorker(about: added) { answer.receipt.warn(warning) }
         if mode == .dryRun { return reporter.compare(before, with: after) { [answer] in call.reply(answer.reporting($0, of: mode)) } }
         var entry = AuditEntry(values: request.json)
         entry.object = added.rule.match
@@ -126,31 +124,10 @@ struct RuleOperations: OperationSource {
 
     private func changes(storing added: AddedRule, at key: RecordKey, isNew: Bool) throws(Refusal) -> [RecordChange] {
         if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
-        if let node = records.standing.formerVersions.first {
-            throw Refusal(.conflict, "node \(node) runs a version that would ignore the rule; upgrade it, or use piko server apply")
-        }
-        if added.options.contains(.withoutTenant) { try records.roster.require(.access, for: "without_tenant") }
-        if added.options.contains(.namesProvider) { try records.roster.require(.access, for: "provider") }
-        if added.rule.affinity != nil { try records.roster.require(.affinity, for: "affinity") }
         guard !isNew || records.map.count(of: .rule) < Self.countMax else {
             throw Refusal(.conflict, "there are \(Self.countMax) rules already; merge some with *")
         }
-        let rule = RecordChange.restrict(key, Array(added.storedText.utf8))
-        if shared.recorded?.isBaseCurrent(hasBarrier: true) == true { return [rule] }
-        do throws(ConfigError) {
-            return try [rule] + shared.changes(for: [:], addsRule: true)
-        } catch {
-            throw Refusal(.conflict, error.message)
-        }
-    }
-
-    private func warningOfOldWorker(about added: AddedRule) -> String? {
-        let inherited = registry.processes.workers.filter { $0.link.hasGreeted && !guards.ownWorkers.contains($0.worker) }
-        if let old = inherited.first(where: { !$0.link.features.contains(ControlFeatures(field: .guards)) }) {
-            return "worker \(old.worker) is from before the upgrade, and ignores the rule for the connections that it still has"
-        }
-        guard added.options.contains(.withoutTenant), let old = inherited.first else { return nil }
-        return "worker \(old.worker) is from before the upgrade, and may apply the rule to the tenants' connections that it still has"
+        return [.restrict(key, Array(added.storedText.utf8))]
     }
 
     private func remove(_ call: Call<NoInput, DoneDocument>, _ mode: ChangeMode) throws {

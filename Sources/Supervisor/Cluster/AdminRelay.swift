@@ -47,8 +47,6 @@ final class AdminRelay: NodeFeature {
     /// Answers a worker's `dialAdmin`.
     func dial(_ link: WorkerLink, _ number: UInt64, _ node: String) {
         let fail = { (code: UInt32) in _ = link.send(.dialFailed(request: number, code: code)) }
-        // A worker from before the API would not mark the end of its request.
-        guard link.features.contains(ControlFeatures(field: .api)) else { return fail(DialCode.unreachable) }
         guard !isPaused, outgoing.count < Self.requestsMax, outgoing.count(where: { $0.node == node }) < Self.requestsToOneMax,
             var pair = try? Sockets.pair(.stream), let stream = try? Stream(parts.loop, adopting: pair.takeFirst())
         else { return fail(DialCode.notNow) }

@@ -72,7 +72,7 @@ final class Cluster {
     private(set) var packetsTooLong: UInt64 = 0
     private(set) var packetsNotSent: UInt64 = 0
 
-    static let version = Release.markedVersion
+    static let version = ReleaseNumber.announcedVersion
     private static let leaveMax = Duration.seconds(1)
 
     /// A member that begins: `sockets` are its port.
@@ -572,7 +572,7 @@ final class Cluster {
     /// Where another node takes calls; nil while its name is being looked up.
     func callAddress(of id: String) throws(CallFailure) -> SocketAddress? {
         guard let other = known[id], other.status != .left else { throw .unknownNode }
-        if !other.supports(.records) { throw .tooOld }
+        if other.isTooOld { throw .tooOld }
         return book.address(other.address.text)
     }
 

@@ -16,7 +16,8 @@ final class DisconnectService {
     struct Outcome {
         var agents = 0
         var clients = 0
-        var gap: DisconnectGap?
+        /// A worker has not confirmed the order.
+        var hasSilentWorker = false
     }
 
     private let log: Logger
@@ -30,6 +31,12 @@ final class DisconnectService {
     private(set) var runningCount = 0
 
     private static let checkCall = "disconnect-check"
+    /// The call's answer if a worker is silent. Otherwise it is empty.
+    private static let silentWord = "silent_worker"
+
+    static func adviceOnSilentWorker(at node: String) -> String {
+        "a worker did not confirm the order to disconnect, so its connections may still be open; disconnect again, or restart \(node)"
+    }
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, inquiries: Inquiries, cluster: @escaping () -> Cluster?) {
         log = parts.log
@@ -40,7 +47,7 @@ final class DisconnectService {
         self.inquiries = inquiries
         self.cluster = cluster
         calls.serve(Self.checkCall) { [unowned self] _, _, reply in
-            checkWorkers { gap in reply(Array((gap?.rawValue ?? "").utf8)) }
+            checkWorkers { isSilent in reply(isSilent ? Array(Self.silentWord.utf8) : []) }
         }
     }
 
@@ -67,9 +74,6 @@ final class DisconnectService {
         order.subject = subjects[0]
         order.id = request.tokenID.map { TokenDigest.id(Array($0.utf8)) } ?? 0
         order.needsCredential = request.isAuthenticated ?? false
-        if order.needsCredential, let older = records.roster.live.first(where: { !$0.member.supports(.tokenList) }) {
-            return fail("node \(records.roster.label(older.id)) is too old for --authenticated; upgrade it first", as: .conflict)
-        }
         if order.isForAll { return fail("nothing to disconnect; give an endpoint, a tenant, an agent or a token") }
         // What is plain text in an order must not say anything else.
         guard DisconnectOrder(order.text) == order, order.text.utf8.count <= GossipLimits.textBytesMax else {
@@ -81,7 +85,7 @@ final class DisconnectService {
         guard cluster()?.orders.hasRoom ?? true else {
             return fail("too many disconnects are waiting to reach the other nodes; try again in a second", as: .busy)
         }
-        // An address with capitals takes a second order: older nodes refuse an order with a part that they don't know.
+        // An order names one subject, so an address with capitals takes a second one.
         var orders = [order]
         for subject in subjects.dropFirst() {
             (order.number, order.subject) = (Random.number(), subject)
@@ -95,7 +99,7 @@ final class DisconnectService {
             answer.agents = outcome.agents
             answer.clients = outcome.clients
             answer.toldNodes = others
-            if let gap = outcome.gap { answer.fail(gap.advice(at: "this node")) }
+            if outcome.hasSilentWorker { answer.fail(Self.adviceOnSilentWorker(at: "this node")) }
             checkWorkers(at: order.needsCredential ? others : [], answer) { [self] answer in
                 runningCount -= 1
                 call.reply(answer, audit: AuditEntry(values: request.json))
@@ -103,15 +107,15 @@ final class DisconnectService {
         }
     }
 
-    /// Finds out whether all of this node's workers obey an order with `needsCredential`. The trial order matches no token.
-    func checkWorkers(_ done: @escaping (DisconnectGap?) -> Void) {
+    /// Finds out whether one of this node's workers fails to confirm orders. The trial order matches no token.
+    func checkWorkers(_ done: @escaping (_ isSilent: Bool) -> Void) {
         var trial = DisconnectOrder(number: Random.number())
         trial.needsCredential = true
         trial.id = Random.number() | 1
         runningCount += 1
         askWorkers(trial) { [self] outcome in
             runningCount -= 1
-            done(outcome.gap)
+            done(outcome.hasSilentWorker)
         }
     }
 
@@ -126,12 +130,10 @@ final class DisconnectService {
                 switch result {
                 case .success(let word) where word.isEmpty:
                     break
-                case .success(let word):
-                    let gap = DisconnectGap(rawValue: String(decoding: word, as: UTF8.self)) ?? .silentWorker
-                    answer.fail(gap.advice(at: name))
-                case .failure(let failure) where failure == .tooOld || failure == .noClusterKey:
-                    let advice = "Restart it if piko server status workers shows a worker older than 0.7.0 there"
-                    answer.warn("cannot check the workers of \(name): \(failure). \(advice)")
+                case .success:
+                    answer.fail(Self.adviceOnSilentWorker(at: name))
+                case .failure(.noClusterKey):
+                    answer.warn("cannot check the workers of \(name): \(CallFailure.noClusterKey)")
                 case .failure(let failure):
                     answer.fail("\(name) may have missed the order: \(failure). Run the command on that node")
                 }
@@ -158,7 +160,8 @@ final class DisconnectService {
         guard let order = orders.first else { return done(Outcome()) }
         carryOut(order) { [self] first in
             carryOut(all: orders.dropFirst()) { rest in
-                done(Outcome(agents: first.agents + rest.agents, clients: first.clients + rest.clients, gap: first.gap ?? rest.gap))
+                let isSilent = first.hasSilentWorker || rest.hasSilentWorker
+                done(Outcome(agents: first.agents + rest.agents, clients: first.clients + rest.clients, hasSilentWorker: isSilent))
             }
         }
     }
@@ -167,10 +170,10 @@ final class DisconnectService {
     @discardableResult
     func carryOut(_ order: DisconnectOrder, _ done: @escaping (Outcome) -> Void = { _ in }) -> Bool {
         askWorkers(order) { [log] outcome in
-            log.log(outcome.gap == nil ? .info : .warn, .server, "disconnected on request") {
+            log.log(outcome.hasSilentWorker ? .warn : .info, .server, "disconnected on request") {
                 $0.field("agents", outcome.agents)
                 $0.field("clients", outcome.clients)
-                if let gap = outcome.gap { $0.field("hint", gap.advice(at: "this node")) }
+                if outcome.hasSilentWorker { $0.field("hint", Self.adviceOnSilentWorker(at: "this node")) }
             }
             done(outcome)
         }
@@ -184,12 +187,10 @@ final class DisconnectService {
             func sum(_ name: String) -> Int64 { counts.reduce(0) { $0 + ($1[name]?.integer ?? 0) } }
             var outcome = Outcome(agents: Int(sum("agents")), clients: Int(sum("clients")))
             // A worker that has ended meanwhile has no connections left.
-            if workers.contains(where: { $0.isLinked && !answer.contributors.contains($0.worker) }) {
-                outcome.gap = answer.isWhole ? .oldWorker : .silentWorker
-            }
+            outcome.hasSilentWorker = workers.contains { $0.isLinked && !answer.contributors.contains($0.worker) }
             done(outcome)
         }
-        if !isAsked { done(Outcome(gap: .silentWorker)) }
+        if !isAsked { done(Outcome(hasSilentWorker: true)) }
         return isAsked
     }
 }

@@ -49,7 +49,7 @@ final class HealthOperations: OperationSource {
         guard waiting.count < Self.waitingMax else { return reply(.busy) }
         waiting.append(reply)
         guard waiting.count == 1 else { return }
-        let nodes = [parts.records.nodeID] + parts.records.currentPeers
+        let nodes = [parts.records.nodeID] + parts.records.peers
         Gathering.ask(nodes, { parts.calls.call($0, Self.service, [], timeout: .seconds(3), done: $1) }) { [self] gathering in
             let reports = gathering.answers.values.compactMap(Self.parse).map { NodeReports($0) }.sorted { $0.node < $1.node }
             let report = Report(ClusterVerdicts(verdicts(by: reports), by: reports, at: .now).json)

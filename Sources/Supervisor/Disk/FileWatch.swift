@@ -29,7 +29,7 @@ final class FileWatch {
         }
     }
 
-    /// Call it when you have read or written the files yourself, so that a running look can't bring back an older version.
+    /// Call it when you have read or written the files yourself, so that a running look can't bring back outdated contents.
     /// Without `known`, the next look reads them again.
     func reset(to known: WatchedFiles = WatchedFiles()) {
         self.known = known

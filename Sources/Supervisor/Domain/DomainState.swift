@@ -38,6 +38,7 @@ enum DomainState {
         let stored = try StoredSettings(invocation, environment: ProgramEnvironment.variables)
         // The service's user can write these settings, and they can name a program to run.
         if !stored.node.texts.isEmpty || !stored.shared.texts.isEmpty { try refuseServiceFolder(stored.folder) }
+        if let problem = FolderFormat.problem(of: stored.folder) { throw ConfigError(problem) }
         return stored
     }
 
@@ -48,6 +49,7 @@ enum DomainState {
             throw ConfigError("server.state_dir: \(formerFolder) has this node's settings; stop the server, and move that folder")
         }
         return try stored.load(read: FileContents.read) { (config: ServerConfig) throws(ConfigError) in
+            if let problem = FolderFormat.problem(of: config.stateFolder) { throw ConfigError(problem) }
             if !formerFolder.isEmpty { try StateLock.checkMove(from: formerFolder, to: config.stateFolder) }
             try create(for: config, formerFolder: formerFolder, derivesKeys: !stored.hasClusterKey)
         }

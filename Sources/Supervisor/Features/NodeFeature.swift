@@ -32,8 +32,8 @@ protocol NodeFeature: AnyObject {
     var problems: [Problem] { get }
     func render(into metrics: inout MetricsWriter)
 
-    /// What the feature has stored that an older version would get wrong.
-    var capabilityUses: [CapabilityUse] { get }
+    /// What the feature has stored that the previous release would get wrong.
+    var rollbackObstacles: [RollbackObstacle] { get }
     /// Why the node must not change to the program whose trial run gave this report.
     func objection(toProgram report: JSONValue) -> String?
     /// Starts no new work of that scope. Running work goes on.
@@ -82,7 +82,7 @@ extension NodeFeature {
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {}
     var problems: [Problem] { [] }
     func render(into metrics: inout MetricsWriter) {}
-    var capabilityUses: [CapabilityUse] { [] }
+    var rollbackObstacles: [RollbackObstacle] { [] }
     func objection(toProgram report: JSONValue) -> String? { nil }
     func pause(_ scope: PauseScope) {}
     var unfinishedWork: UnfinishedWork? { nil }

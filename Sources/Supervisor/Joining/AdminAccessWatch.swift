@@ -5,7 +5,7 @@ import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
 
-/// The node with the list asks, so that it also finds nodes of older versions.
+/// The node with the list asks the others.
 final class AdminAccessWatch {
     private struct Peer {
         var nextQuestion = Instant(nanoseconds: 0)

@@ -35,7 +35,7 @@ struct ApplyOperations: OperationSource {
     /// Only these keys can take a name from a user, a tenant or a claim.
     private static let namingKeys = ["proxy.routes", "proxy.ports", "proxy.public_url", "upstream.tenants", "upstream.host", "login.host"]
 
-    /// A dry run is a command of its own, because version 0.4.0 would ignore a new field and apply the settings.
+    /// A dry run is a command of its own, because a server that ignored a field would apply the settings.
     var operations: [Operation] {
         [editor.operation("apply", apply), editor.operation("apply-plan", describe)]
     }
@@ -96,7 +96,6 @@ struct ApplyOperations: OperationSource {
         try SharedKeys.checkSize(bundle)
         let setup = try editor.check(bundle)
         let config = setup.config
-        try shared.requireSupport(for: part)
         try Self.refuseInheritedGuards(values, after: before.values, hasDomain: !config.server.domain.isEmpty)
 
         let named = part.keys.map(SettingsBundle.field) + request.removed

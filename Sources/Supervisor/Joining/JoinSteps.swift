@@ -46,7 +46,7 @@ final class JoinSteps {
         }
     }
 
-    /// An older node answers that it does not know the call. For the joining machine, that is the same as no answer.
+    /// For the joining machine, a failed call is the same as no answer.
     private func relay(_ request: JSONValue, to node: String, reply: @escaping (JSONValue) -> Void) {
         parts.calls.call(node, Self.call, request.documentBytes, timeout: Self.relayTime) { result in
             let answer = JSONValue(document: (try? result.get()) ?? [])

@@ -275,8 +275,8 @@ final class NodeInviter: NodeFeature, OperationSource {
                 if let reason = outcome.refusal?.description ?? outcome.storageFailure {
                     return turn.fail("cannot revoke the admin keys: \(reason); run the command again")
                 }
-                disconnects.checkWorkers { gap in
-                    answer.failure = gap?.advice(at: "this node")
+                disconnects.checkWorkers { isSilent in
+                    if isSilent { answer.failure = DisconnectService.adviceOnSilentWorker(at: "this node") }
                     turn.finish(answer.json)
                 }
             }

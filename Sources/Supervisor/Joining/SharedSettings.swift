@@ -96,21 +96,6 @@ final class SharedSettings: NodeFeature {
         parts.ports.holdsTraffic && failure != nil ? complaint : nil
     }
 
-    var capabilityUses: [CapabilityUse] {
-        Capability.needed(by: recorded?.bundle.values ?? SettingValues()).map { key, capability in
-            CapabilityUse(capability: capability, fault: "can't read shared settings with \(key)")
-        }
-    }
-
-    /// Throws if a member could not read one of these settings. It would then follow none of them.
-    func requireSupport(for values: SettingValues) throws(ConfigError) {
-        do throws(Refusal) {
-            for (key, capability) in Capability.needed(by: values) { try parts.records.roster.require(capability, for: key) }
-        } catch {
-            throw ConfigError(error.message)
-        }
-    }
-
     /// The cluster's settings. A node that has just joined has only its copy.
     func current() throws(ConfigError) -> SettingsBundle { try records().bundle }
 
@@ -129,24 +114,20 @@ final class SharedSettings: NodeFeature {
 
     /// The records that make these the cluster's settings.
     func changes(to bundle: SettingsBundle) throws(ConfigError) -> [RecordChange] {
-        try requireSupport(for: bundle.values)
-        return try changes(for: try records().document.patch(to: bundle.fields) { _ in false })
+        try changes(for: try records().document.patch(to: bundle.fields) { _ in false })
     }
 
-    /// `addsRule`: the same write adds a rule of `piko rules`. `former` counts if there are no records yet.
-    func changes(for patch: FieldRecords.Fields, after former: SettingsRecords? = nil, addsRule: Bool = false) throws(ConfigError)
-        -> [RecordChange]
-    {
-        let isMixed = !parts.records.standing.formerVersions.isEmpty
+    /// `former` counts if there are no records yet.
+    func changes(for patch: FieldRecords.Fields, after former: SettingsRecords? = nil) throws(ConfigError) -> [RecordChange] {
         let base = if let known = recorded ?? former { known } else { try records() }
-        return try base.changes(for: patch, hasBarrier: addsRule || hasRules, yieldsToOlderNodes: isMixed)
+        return try base.changes(for: patch)
     }
-
-    private var hasRules: Bool { parts.records.map.count(of: .rule) > 0 }
 
     /// Concurrent writes leave a base that lacks one of them.
     private func repairBase() {
-        guard parts.records.progress != .catchingUp, recorded?.isBaseCurrent(hasBarrier: hasRules) == false else { return }
+        guard parts.records.progress != .catchingUp, let recorded else { return }
+        let keepsForm = !recorded.hasBarrier || PreviousRelease.restoresBarrier(in: parts.records.map)
+        if recorded.isBaseCurrent, keepsForm { return }
         if let changes = try? changes(for: [:]) { parts.records.write(changes, isBestEffort: true) }
     }
 

@@ -38,7 +38,7 @@ final class ClockWatch: NodeFeature {
         let wasSet = abs(exchange(&bootTime, with: Self.currentBootTime) - Self.currentBootTime) > 2
         // Under the wrong time, this node may have taken its peers' claims for expired.
         if wasSet { cluster()?.repeatNotes() }
-        let peers = parts.records.currentPeers
+        let peers = parts.records.peers
         differences = differences.filter { peers.contains($0.key) }
         guard !peers.isEmpty, wasSet || !differences.isEmpty || nextComparison <= parts.loop.now else { return }
         nextComparison = parts.loop.now + Self.idleInterval

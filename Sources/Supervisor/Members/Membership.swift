@@ -8,7 +8,7 @@ import PikoRecords
 import PikoServerSettings
 import PikoTelemetry
 
-/// A node writes its own record. Others only remove it, or write it for a version that can't.
+/// A node writes its own record. Others only remove it.
 final class Membership: NodeFeature {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -25,8 +25,6 @@ final class Membership: NodeFeature {
     private var takesOverUntil = Instant.never
     /// The last record that this run wrote for itself, and when it may write the same again.
     private var written: (record: MemberRecord, repeatAt: Instant)?
-    /// How this node last saw each node of a former version.
-    private var reported: [String: Roster.Entry] = [:]
     private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in update() }
 
     /// Gossip may show a crashed predecessor as active at first. One that stays active is another machine.
@@ -105,7 +103,7 @@ final class Membership: NodeFeature {
         noteLive(Set(roster.live.filter(\.hasRecord).map(\.id)))
         guard cluster() != nil, !lifecycle.setup.config.cluster.gossip.secretKeys.isEmpty, !store.standing.lacksFirstCopy else { return }
         guard store.hasMetPeer || store.progress != .catchingUp else { return }
-        let changes = ownChanges() + predecessors() + changesForOthers()
+        let changes = ownChanges() + predecessors()
         if changes.isEmpty { return }
         if isStarting, !own.hasRecord, !store.peers.isEmpty {
             readiness.awaitsMembership = true
@@ -151,22 +149,6 @@ final class Membership: NodeFeature {
         let replaced = gone.filter { file.contents.ids.contains($0.id) || record.replaces($0.member, idPrefix: prefix) }
         for entry in replaced { parts.log.info(.cluster, "this node replaces an earlier member") { $0.field("other_node", entry.id) } }
         return replaced.map { .delete($0.key) }
-    }
-
-    /// Version 0.4.0 writes no record. Such a node is known to last only if it has joined with a token, or has had a record before.
-    private func changesForOthers() -> [RecordChange] {
-        guard roster.isFirst(store.nodeID) else { return [] }
-        reported = reported.filter { roster[$0.key] != nil }
-        return roster.others.compactMap { entry in
-            let stored = store.members[entry.id]
-            guard !entry.member.supports(.members), stored != nil || lifecycle.setup.config.hasStoredClusterKey else { return nil }
-            var record = entry.member
-            if entry.state == .stopped { record.stopped = stored?.stopped ?? StateFolder.now }
-            let isNews = entry.state.isLive ? record != stored : stored != nil && entry.state == .stopped && stored?.stopped == nil
-            // Two nodes may see it differently for a while, so each writes only when its own view changes.
-            guard reported.updateValue(entry, forKey: entry.id) != entry, isNews else { return nil }
-            return record.change
-        }
     }
 
     // MARK: Problems

@@ -46,11 +46,14 @@ struct Roster: Equatable {
 
     var live: [Entry] { others.filter(\.state.isLive) }
 
+    /// The live members that run a release before the previous one.
+    var tooOld: [MemberRecord] { live.map(\.member).filter(\.isTooOld) }
+
     func ids(_ state: MemberState) -> [String] { others.filter { $0.state == state }.map(\.id) }
 
     /// The node's ID and its machine, for messages.
     func label(_ id: String) -> String { self[id].map { "\(id) (\($0.member.machine))" } ?? id }
 
     /// Whether this node does the chores that one node should do for all. In a partition, each side has such a node.
-    func isFirst(_ own: String) -> Bool { live.allSatisfy { !$0.member.supports(.members) || own < $0.id } }
+    func isFirst(_ own: String) -> Bool { live.allSatisfy { own < $0.id } }
 }

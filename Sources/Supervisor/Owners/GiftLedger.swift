@@ -25,7 +25,7 @@ final class GiftLedger: NodeFeature {
     private var local: [String: Recipient] = [:]
     /// The gifts that an `apply` has removed, and when. A concurrent one may still have them in its list.
     private var removed: [String: (recipient: Recipient, time: UInt64)] = [:]
-    /// `local` before its last change. Version 0.4.0 applied gifts without records.
+    /// `local` before its last change. A stored gift may have no record.
     private var lastRecipients: [String: Recipient] = [:]
     /// Who had each name when the ledger last looked.
     private var owners: [OwnerName: Recipient] = [:]
@@ -115,7 +115,7 @@ final class GiftLedger: NodeFeature {
             // The first user of a name may have its exemption.
             return table.named.gifts[gift.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
         }
-        // Version 0.4.0 kept only the name of a removed tenant.
+        // Some stored endings have only the name of the removed tenant.
         return !hasCaughtUp && tenants.stored.hasEnded(tenant) ? .tenant(id: "ended", keys: "") : .anyone
     }
 

@@ -1,4 +1,4 @@
-// Keeps the records in step with the files that version 0.3.0 and `piko server invite` use. It imports `invites/` and the list of revoked
+// Keeps the records in step with the files that `piko server invite` uses. It imports `invites/` and the list of revoked
 // tokens, copies revocations back into that list in case the records are lost, and writes `invite-terms`.
 
 import Glibc
@@ -123,8 +123,7 @@ final class OwnerFileWatch: NodeFeature {
     /// A wiped first node has nobody to join, so it counts as caught up. But it derives its former keys, and peers may still come.
     private var mayLearnFromPeers: Bool {
         let records = parts.records
-        guard !config.isAlone, !records.hasMetPeer, records.whyWritesWouldNotLast == nil else { return false }
-        return records.olderNodes.isEmpty || !records.peers.isEmpty
+        return !config.isAlone && !records.hasMetPeer && records.whyWritesWouldNotLast == nil
     }
 
     func recordsStateChanged() {

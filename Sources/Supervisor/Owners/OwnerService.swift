@@ -173,8 +173,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
             throw Refusal(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
         }
         if endsOthers || user.invites.count >= User.Invite.countMax { changes += expired.map { OwnerRecords.forget($0, of: user.id) } }
-        // Older nodes know no records, and a record that would not last would end the invite at the next start.
-        let needsOldKind = !parts.records.olderNodes.isEmpty || parts.records.whyWritesWouldNotLast != nil
+        // A record that would not last would end the invite at the next start.
+        let needsOldKind = parts.records.whyWritesWouldNotLast != nil
         let isOldKind = needsOldKind && change.fitsOldInvite(of: user)
         let scope = ClaimScope(hosts: user.hosts + (change.hosts ?? []), ports: user.ports + (change.ports ?? []))
         let terms = files.terms
@@ -229,9 +229,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private func existing(_ name: String) throws(Refusal) -> User {
         try prepare()
         if let user = user(named: name) { return user }
-        let older = parts.records.olderNodes.prefix(5).joined(separator: ", ")
-        let advice = older.isEmpty ? "list the users with piko users list" : "the invites of older nodes are known only there (\(older))"
-        throw Refusal(.unknown, "\(VisibleText.escaping(String(name.prefix(64)))) has no invite; \(advice)")
+        throw Refusal(.unknown, "\(VisibleText.escaping(String(name.prefix(64)))) has no invite; list the users with piko users list")
     }
 
     private func obstacle(toInviting user: User, isNew: Bool) -> String? {
@@ -257,8 +255,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.
     private func currentUse(of name: String) -> String? {
-        // They may also be those of a user whom an older node has invited, or who has just been revoked.
-        guard parts.records.olderNodes.isEmpty, table.book.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
+        // They may also be those of a user who has just been revoked.
+        guard table.book.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
         if let endpoint = presence.endpoints(startingWith: name).first { return "an agent serves \"\(VisibleText.escaping(endpoint))\"" }
         return leases.permitted.first { OwnerName.firstWord(of: $0.endpoint.text) == name }.map {
             "\"\(VisibleText.escaping($0.endpoint.text))\" has claimed \($0.name.phrase), which piko server release frees"
@@ -266,7 +264,6 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     }
 
     private func checkGrants(_ change: UserChange, of user: User) throws(Refusal) {
-        for limit in change.newLimits(for: user) { try parts.records.roster.require(.access, for: limit.rawValue) }
         try checkTenants(in: Set(change.reach ?? []).subtracting(user.reach).sorted())
         if let address = change.newEmail(for: user), let other = table.book.holder(ofEmail: address, besides: user) {
             throw Refusal(.conflict, field: "email", "\(other.name) has the address \(address); take it from that user first")

@@ -20,7 +20,7 @@ final class OwnerTable: NodeFeature {
     var revocationsChanged: (Set<Revocation>) -> Void = { _ in }
     /// See `AbsentTenants`.
     var absent: () -> OwnerIndex = { OwnerIndex() }
-    /// True while this node can't know which invites of version 0.3.0 are revoked.
+    /// True while this node can't know which self-contained invites are revoked.
     var holdsOldInvites = false {
         didSet { if holdsOldInvites != oldValue { send([.holdsOldInvites(holdsOldInvites)], to: processes.workers) } }
     }

@@ -15,7 +15,6 @@ final class ProblemWatch {
     private let memory: NodeMemory
     private let registry: Registry
     private let pool: WorkerPool
-    private let oldNodes: OldNodes
     private let features: [any NodeFeature]
     private let cluster: () -> Cluster?
     private var shortages = Episode(endingAfter: .seconds(60))
@@ -34,20 +33,19 @@ final class ProblemWatch {
     private static let mistakesMax = 100
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [
-        .certificate, .stateFolder, .descriptorLimit, .workerStalled, .records, .oldWorkers, .events, .webhook, .overloaded,
+        .certificate, .stateFolder, .descriptorLimit, .workerStalled, .records, .oldWorkers, .oldNode, .events, .webhook, .overloaded,
     ]
     /// Only workers know the other kinds.
     private static let ownKinds = loggedKinds.union([
-        .workerFailed, .logDropped, .nodeLost, .oldNode, .configuration, .stateLost, .duplicateDevice, .tokenExpiring, .events, .webhook,
+        .workerFailed, .logDropped, .nodeLost, .configuration, .stateLost, .duplicateDevice, .tokenExpiring, .events, .webhook,
     ])
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes,
+        _ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool,
         features: [any NodeFeature], cluster: @escaping () -> Cluster?
     ) {
         self.cluster = cluster
         self.features = features
-        self.oldNodes = oldNodes
         self.parts = parts
         self.lifecycle = lifecycle
         self.memory = memory
@@ -60,7 +58,7 @@ final class ProblemWatch {
     func check() -> [Problem] {
         var problems = backdated(features.flatMap { $0.problems })
         problems += overloadProblems() + diskProblems() + counterProblems() + workerProblems() + oldWorkers() + lostNodes()
-        problems += oldNodes.problems + configurationProblems() + parts.state.problems + parts.disk.problems + missingCluster()
+        problems += configurationProblems() + parts.state.problems + parts.disk.problems + missingCluster()
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
             // A text may hold a time, so it does not identify its problem.

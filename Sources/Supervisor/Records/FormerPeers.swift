@@ -1,39 +1,30 @@
-// The file `peers` of version 0.4.0, with a gossip address on each line. A node uses it until its peers have records of their own.
+// The addresses that a node has stored before members had records. It joins them until it has pulled from a peer.
 
-import PikoReactor
+internal import PikoMigrations
+internal import PikoReactor
 
-/// Reads and removes the file.
+/// Reads the file at the start, and removes it later.
 final class FormerPeers {
     private(set) var addresses: [String] = []
     private let folder: StateFolder
-    private let watch: FileWatch
     private let remover: DiskQueue
-
-    private static let addressesMax = 8
 
     init(in folder: StateFolder) {
         self.folder = folder
-        watch = FileWatch(folder.disk, bytesMax: 4_096)
         remover = DiskQueue(folder.disk)
     }
 
-    var path: String { "\(folder.path())/peers" }
+    private var path: String { "\(folder.path())/\(FormsOf0_4_0.peersFile)" }
 
-    /// The operator removes the file to say that the node is meant to be alone.
+    /// It waits for the disk.
     func read() {
-        guard !folder.path().isEmpty else { return addresses = [] }
-        guard remover.isIdle else { return }
-        watch.look(at: [path]) { [self] snapshot in
-            guard let file = snapshot.files[path], !file.isUnreadable else { return }
-            let bytes = (try? file.contents()) ?? []
-            addresses = bytes.split(separator: 0x0a).prefix(Self.addressesMax).map { String(decoding: $0, as: UTF8.self) }
-        }
+        guard !folder.path().isEmpty, let file = try? FileContents.readFile(path, bytesMax: 4_096) else { return }
+        addresses = FormsOf0_4_0.addresses(inPeersFile: file)
     }
 
     func forget() {
         guard !addresses.isEmpty else { return }
         addresses = []
-        watch.reset()
         remover.add(at: path) { [path] in FileContents.remove(path) }
     }
 }

@@ -28,16 +28,14 @@ final class RecordStore: ReplicaHost {
         /// For the operator. Nil during an ordinary start.
         var whyNobodyIsServed: String?
         var peers: [String] = []
-        var olderNodes: [String] = []
         var unreachable: [String] = []
         /// Live nodes of a cluster that has no key.
         var unshared: [String] = []
         var roster = Roster()
 
-        var isClosed: Bool { verdict.closure != nil }
-        /// The nodes that were last known to run version 0.4.0 or older, whether or not they are live.
-        var formerVersions: [String] { roster.nodes(without: .members) }
-        var members: [String] { peers + olderNodes + unreachable + unshared }
+        var isClosed: Bool { verdict.isClosed }
+        var tooOld: [String] { roster.tooOld.map(\.id) }
+        var members: [String] { peers + tooOld + unreachable + unshared }
     }
 
     var standing = Standing()
@@ -60,7 +58,6 @@ final class RecordStore: ReplicaHost {
     private(set) lazy var log = RecordLog(in: folder, of: replica)
     private(set) lazy var recovery = RuleRecovery(replica: replica, log: log)
     let keyring: RecordsKeyring
-    let formerPeers: FormerPeers
     private let folder: StateFolder
     private let calls: NodeCalls
     private var unannounced: [RecordKey] = []
@@ -75,7 +72,6 @@ final class RecordStore: ReplicaHost {
         self.folder = folder
         self.calls = calls
         keyring = RecordsKeyring(in: folder, calls: calls)
-        formerPeers = FormerPeers(in: folder)
         calls.serve(Self.service) { [unowned self] request, _, reply in
             replica.answer(request, withholding: withholding, beforeAppend: log.refresh, reply: reply)
         }
@@ -124,8 +120,6 @@ final class RecordStore: ReplicaHost {
 
     var roster: Roster { standing.roster }
     func isRemoved(_ node: String) -> Bool { members[node] == nil && map[RecordKey(.node, node)] != nil }
-    /// The peers that know the calls of this version.
-    var currentPeers: [String] { peers.isEmpty ? [] : roster.live.filter { $0.member.supports(.members) }.map(\.id) }
 
     var nodeID: String { calls.cluster()?.id ?? "" }
     var progress: Progress { standing.progress }
@@ -135,8 +129,6 @@ final class RecordStore: ReplicaHost {
     var hasEverPulled: Bool { hasMetPeer || hadPulledBeforeUpgrade }
     /// The other live nodes that share records.
     var peers: [String] { standing.peers }
-    /// The members whose version has no records.
-    var olderNodes: [String] { standing.olderNodes }
 
     // MARK: Writing
 
@@ -149,7 +141,7 @@ final class RecordStore: ReplicaHost {
     /// Why an ordinary write would be refused now.
     var refusal: RecordRefusal? {
         if let reason = whyWritesWouldNotLast { return .wouldNotLast(reason) }
-        if !olderNodes.isEmpty { return .olderNodes(olderNodes) }
+        if let node = roster.tooOld.first { return .oldMember(node.upgradeAdvice) }
         return progress == .catchingUp ? .catchingUp : nil
     }
 
@@ -161,8 +153,7 @@ final class RecordStore: ReplicaHost {
             var outcome = outcome
             openWrites -= 1
             if outcome.refusal == nil {
-                (outcome.tooOld, outcome.unreachable) = (standing.olderNodes, standing.unreachable.filter { !isRemoved($0) })
-                if standing.members.isEmpty { outcome.unreachable = formerPeers.addresses }
+                (outcome.tooOld, outcome.unreachable) = (standing.tooOld, standing.unreachable.filter { !isRemoved($0) })
                 for node in standing.unshared { outcome.lacking[node] = CallFailure.noClusterKey.description }
                 for node in outcome.lacking.keys where members[node] != nil { outcome.labels[node] = roster.label(node) }
                 if outcome.isComplete { writes.complete += 1 } else { writes.incomplete += 1 }
@@ -191,7 +182,6 @@ final class RecordStore: ReplicaHost {
     /// Changes the key at this node only, and forgets the nodes that have the old one. Returns why it can't.
     func replaceKey(_ key: RecordsKey) -> String? {
         if let reason = keyring.replace(key) { return reason }
-        formerPeers.forget()
         calls.cluster()?.formerPeers = []
         replica.setPeers([:])
         pulled()

@@ -22,6 +22,8 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private let report: RecordsReport
     /// Nil while the feature does not run.
     private var started: Instant?
+    /// Whether the node has finished its start. From then on, no member's version closes it.
+    private var hasServed = false
     /// The start, or the end of the wait for a first copy.
     private var catchUpBegan = Instant(nanoseconds: 0)
     private var nextAnnouncement = Instant(nanoseconds: 0)
@@ -43,7 +45,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         self.cluster = cluster
         self.stateChanged = stateChanged
         store = parts.records
-        formerPeers = store.formerPeers
+        formerPeers = FormerPeers(in: parts.state)
         report = RecordsReport(parts)
         parts.calls.cluster = cluster
         parts.calls.secrets = { [unowned self] in store.keyring.secrets(lifecycle.setup.config) }
@@ -57,6 +59,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
     func start() {
         started = parts.loop.now
         catchUpBegan = parts.loop.now
+        hasServed = !store.holdsReadiness
         formerPeers.read()
         cluster()?.digests.changed = { [unowned self] in if started != nil { follower.schedule(after: .zero) } }
         // The other features have not started yet, and read the state themselves.
@@ -88,7 +91,6 @@ final class RecordsFeature: NodeFeature, OperationSource {
         store.keyring.refresh()
         store.log.poll()
         store.recovery.askPeers()
-        formerPeers.read()
         follow()
         report.refresh()
         refresher.schedule(after: Self.refreshInterval)
@@ -110,10 +112,10 @@ final class RecordsFeature: NodeFeature, OperationSource {
         let known = cluster()?.known ?? [:]
         standing.roster = Roster(own: store.nodeID, records: hasClusterKey ? store.members : [:], gossip: known, isRemoved: store.isRemoved)
         for member in standing.roster.others where member.state != .stopped {
-            if known[member.id]?.supports(.records) == false {
-                standing.olderNodes.append(member.id)
-            } else if member.state == .unreachable {
+            if member.state == .unreachable {
                 standing.unreachable.append(member.id)
+            } else if member.member.isTooOld {
+                continue
             } else if hasClusterKey {
                 standing.peers.append(member.id)
                 digests[member.id] = cluster()?.digests.digest(of: member.id) ?? 0
@@ -132,6 +134,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         store.standing = standing
         if standing.verdict.mayLastLong { catchUpBegan = parts.loop.now }
         if standing.progress != .catchingUp { store.holdsReadiness = false }
+        if !store.holdsReadiness, !facts.awaitsJoin, standing.verdict == .open { hasServed = true }
         if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
         seekMembers()
         announceSoon()
@@ -145,6 +148,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         var facts = ServingRule.Facts()
         facts.awaitsPromisedCopy = awaitsPromisedCopy
         facts.awaitsJoin = cluster()?.join.holdsReadiness != false
+        if !hasServed { facts.oldMember = standing.roster.tooOld.first?.upgradeAdvice }
         guard hasClusterKey, let cluster = cluster() else { return facts }
         facts.held = store.level
         facts.hasOwners = store.hasOwners
@@ -184,8 +188,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
     }
 
     private func announcement(of peer: String, in cluster: Cluster) -> ServingRule.Announcement {
-        if cluster.known[peer]?.supports(.recordLevels) == false { return .olderVersion }
-        return cluster.digests.level(of: peer).map { .holds($0) } ?? .pending
+        cluster.digests.level(of: peer).map { .holds($0) } ?? .pending
     }
 
     /// `invite-node` writes records of settings before it prints a token, so every copy has them. So does a restore into a pod.
@@ -201,10 +204,10 @@ final class RecordsFeature: NodeFeature, OperationSource {
         let isPulling = relevantPeers(standing).contains { pull(from: $0) == .pending }
         if isPulling || store.recovery.awaitsAnswer, parts.loop.now - catchUpBegan < Self.catchUpTimeMax { return store.progress }
         if standing.hasMetPeer { return .caughtUp }
-        let expectsNobody = formerPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
+        let expectsNobody = cluster.join.state == .joined && standing.unreachable.isEmpty
         // A member that had stopped may have come back while this node was down.
         if waited < searchTime, standing.roster.others.contains(where: { $0.hasRecord && $0.state == .stopped }) { return store.progress }
-        if standing.peers.isEmpty, expectsNobody || !standing.olderNodes.isEmpty { return .caughtUp }
+        if standing.peers.isEmpty, expectsNobody { return .caughtUp }
         return cluster.join.holdsReadiness || waited < searchTime ? store.progress : .isolated
     }
 
@@ -215,7 +218,9 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private func announce() {
         guard let cluster = cluster() else { return }
         nextAnnouncement = parts.loop.now + Self.announceInterval
-        guard !store.peers.isEmpty else { return cluster.digests.publish(0, level: nil, in: cluster) }
+        // A member that is too old still pulls, and so gets revocations.
+        let hasListener = !store.peers.isEmpty || hasClusterKey && !store.standing.tooOld.isEmpty
+        guard hasListener else { return cluster.digests.publish(0, level: nil, in: cluster) }
         let level = ServingRule.announcement(facts(store.standing), store.standing.verdict)
         cluster.digests.publish(store.map.digest, level: level, in: cluster)
     }

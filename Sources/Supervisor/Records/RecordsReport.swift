@@ -11,7 +11,6 @@ final class RecordsReport {
     private let calls: NodeCalls
     private let log: Logger
     private let state: StateFolder
-    private let formerPeers: FormerPeers
     /// When each current fault was first seen, in seconds since 1970.
     private var since: [String: UInt64] = [:]
     private var hasMentionedKey = false
@@ -22,7 +21,6 @@ final class RecordsReport {
     init(_ parts: NodeParts) {
         (store, calls, log) = (parts.records, parts.calls, parts.log)
         state = parts.state
-        formerPeers = store.formerPeers
     }
 
     func progressChanged() {
@@ -63,6 +61,9 @@ final class RecordsReport {
                 """
         case .waiting(.promisedCopy(let obstacle)):
             return "\(neverHad); \(remedy(for: obstacle))"
+        case .waiting(.oldMember(let advice)):
+            let after = store.startedUnconfigured ? "; if it has stopped for good, restart this node" : ""
+            return "this node serves nobody, because \(advice)\(after)"
         case .closed(let closure):
             return """
                 this node lacks the records of node \(standing.roster.label(closure.peer)), so it serves nobody; \
@@ -97,7 +98,7 @@ final class RecordsReport {
 
     /// How to get a records key, once all members could use one. A node that only lacks its peers' key has another problem.
     private var keyAdvice: String? {
-        guard store.key == nil, store.keyring.failure == nil, store.olderNodes.isEmpty,
+        guard store.key == nil, store.keyring.failure == nil, store.standing.tooOld.isEmpty,
             store.replica.peers.contains(where: { $0.wasPulled && $0.failure == nil })
         else { return nil }
         guard store.whyWritesWouldNotLast != nil else { return "run piko server records-key on one node, while all nodes are up" }
@@ -128,7 +129,6 @@ final class RecordsReport {
         }
         if store.progress == .isolated {
             var advice = "check cluster.join"
-            if !formerPeers.addresses.isEmpty { advice = "if it is the only node now, remove \(formerPeers.path)" }
             if !store.standing.unreachable.isEmpty { advice = "if the others are permanently gone, use piko nodes remove" }
             add("isolated", .warning, "this node got no other node's records, so it may lack recent changes and revocations; \(advice)")
         }
@@ -155,7 +155,7 @@ final class RecordsReport {
             JSONMember("digest", .string(String(store.map.digest, radix: 16))),
             JSONMember("key_fingerprint", store.key.map { .string($0.clusterID) } ?? .null),
             JSONMember("peers", .array(store.peers.map { .string($0) })),
-            JSONMember("older_nodes", .array(store.olderNodes.map { .string($0) })),
+            JSONMember("older_nodes", .array(store.standing.tooOld.map { .string($0) })),
         ])
     }
 

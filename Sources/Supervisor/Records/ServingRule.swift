@@ -12,8 +12,6 @@ enum ServingRule {
 
     /// What a peer says about its records in gossip.
     enum Announcement: Hashable {
-        /// Its version announces nothing.
-        case olderVersion
         case pending
         case holds(RecordLevel)
 
@@ -49,6 +47,8 @@ enum ServingRule {
         var isEarly = false
         /// The node had no records at its start, and no peer has supplied any. Nodes that wait write no record about themselves.
         var isEmpty = false
+        /// The advice about a live member that is too old to pull from. Nil once the node has served.
+        var oldMember: String?
 
         var hasSharedRecords: Bool { hasTwoMembers || hasPulled && !isStarting }
 
@@ -75,6 +75,8 @@ enum ServingRule {
         /// The node at this address of `cluster.join` may have the cluster's records.
         case noAnswer(from: String)
         case promisedCopy(Obstacle)
+        /// A member that is too old may have the cluster's records. With the advice for the operator.
+        case oldMember(String)
     }
 
     enum Verdict: Equatable {
@@ -86,10 +88,16 @@ enum ServingRule {
 
         var closure: Closure? { if case .closed(let closure) = self { closure } else { nil } }
 
+        /// Whether the node refuses everybody, even at ports that are open already.
+        var isClosed: Bool {
+            if case .waiting(.oldMember) = self { return true }
+            return closure != nil
+        }
+
         /// Whether the node may stay out of service until an operator acts.
         var mayLastLong: Bool {
             switch self {
-            case .closed, .waiting(.promisedCopy), .waiting(.noAnswer): true
+            case .closed, .waiting(.promisedCopy), .waiting(.noAnswer), .waiting(.oldMember): true
             case .open, .undecided, .waiting(.searching): false
             }
         }
@@ -97,6 +105,7 @@ enum ServingRule {
 
     static func verdict(_ facts: Facts, after previous: Verdict) -> Verdict {
         if let closure = previous.closure, !hasObtained(closure.lacking, facts) { return .closed(updated(closure, facts)) }
+        if let advice = oldMember(facts, after: previous) { return .waiting(.oldMember(advice)) }
         let timedVerdict = wait(facts).map(Verdict.waiting)
         if facts.hasSharedRecords { return timedVerdict ?? .open }
         // A pull that is under way may still show that this node belongs to a working cluster.
@@ -107,15 +116,22 @@ enum ServingRule {
 
     /// What the node tells its peers. Records that end with a pod, and those of a closed node, are no reason to close another node.
     static func announcement(_ facts: Facts, _ verdict: Verdict) -> RecordLevel {
-        guard facts.hasLastingFolder, verdict.closure == nil else { return .members }
+        guard facts.hasLastingFolder, !verdict.isClosed else { return .members }
         return facts.held == .guards && facts.hasTwoMembers ? .clusterGuards : facts.held
+    }
+
+    /// An empty node goes on waiting when that member stops, as it does for an upgrade. Another empty node's records don't help it.
+    private static func oldMember(_ facts: Facts, after previous: Verdict) -> String? {
+        if facts.hasPulled, !facts.isEmpty { return nil }
+        if let advice = facts.oldMember { return advice }
+        guard case .waiting(.oldMember(let advice)) = previous, facts.isEmpty, facts.hasLastingFolder else { return nil }
+        return facts.hasPulled ? nil : advice
     }
 
     /// The peer's level alone is no proof, because the pull may be older than its records.
     private static func hasObtained(_ level: RecordLevel, _ facts: Facts) -> Bool {
         facts.peers.contains { peer in
-            guard peer.pull == .done else { return false }
-            guard let announced = peer.announcement.level else { return peer.announcement == .olderVersion }
+            guard peer.pull == .done, let announced = peer.announcement.level else { return false }
             return announced >= level && facts.held >= level
         }
     }
@@ -126,9 +142,7 @@ enum ServingRule {
             guard let peer = failed.first(where: { $0.announcement == .holds(level) }) else { continue }
             return Closure(lacking: min(level, .guards), peer: peer.name, obstacle: obstacle(among: [peer]))
         }
-        guard facts.isStarting, facts.hasLastingFolder, facts.weight == .members else { return nil }
-        let older = failed.first { $0.announcement == .olderVersion && $0.pull == .otherKeys }
-        return older.map { Closure(lacking: .others, peer: $0.name, obstacle: .otherKeys) }
+        return nil
     }
 
     /// The advice to the operator follows the latest failure.

@@ -76,29 +76,20 @@ extension ServerConfig {
     /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
     var differing: [(String, String)] {
         let defaults = Dictionary(ServerConfig().flattened) { first, _ in first }
-        // A large tenant is handed over in its packed form, under a prefix of its own.
-        var plain = withoutTenants
-        var large: [(String, String)] = []
-        for tenant in upstream.tenants {
-            if tenant.isLarge || tenant.source == .record {
-                large += tenant.packed.map { (Self.largePrefix + $0.0, $0.1) }
-            } else {
-                plain.upstream.tenants.append(tenant)
-            }
-        }
-        return plain.flattened.filter { defaults[$0.0] != $0.1 } + large
+        let tenants = upstream.tenants.flatMap { $0.packed.map { (Self.packedPrefix + $0.0, $0.1) } }
+        return withoutTenants.flattened.filter { defaults[$0.0] != $0.1 } + tenants
     }
 
-    private static let tenantPrefix = "upstream.tenants."
-    private static let largePrefix = "large_tenant."
+    private static let packedPrefix = "large_tenant."
 
     /// Reads what `differing` returned, possibly in another version.
     init(differing pairs: [(String, String)]) throws(ConfigError) {
-        try self.init(flattened: Self.understood(pairs.filter { !$0.0.hasPrefix(Self.tenantPrefix) }))
-        let numbered = Self.tenants(in: pairs, prefix: Self.tenantPrefix) { $0.drop { $0 != "." }.dropFirst() }
-        let large = Self.tenants(in: pairs, prefix: Self.largePrefix) { $0 }.map(TenantConfig.unpacked)
+        let numberedPrefix = PreviousRelease.tenantPrefix
+        try self.init(flattened: Self.understood(pairs.filter { !$0.0.hasPrefix(numberedPrefix) }))
+        let numbered = Self.tenants(in: pairs, prefix: numberedPrefix) { $0.drop { $0 != "." }.dropFirst() }
+        let packed = Self.tenants(in: pairs, prefix: Self.packedPrefix) { $0 }.map(TenantConfig.unpacked)
         // The tenants were checked against each other before. One that can't be read is closed until it is read from its file again.
-        upstream.tenants = (numbered + large).map { pairs in
+        upstream.tenants = (numbered + packed).map { pairs in
             (try? TenantConfig(flattened: TenantConfig.understood(pairs))) ?? TenantConfig(unreadable: pairs[0].1, pairs)
         }
     }
@@ -116,11 +107,6 @@ extension ServerConfig {
 }
 
 extension TenantConfig {
-    /// The message that tells a worker about the tenant. A worker before protocol 8 can't read a large tenant, and must not keep an
-    /// outdated version of it, so it is told to remove the tenant. The same holds for a tenant whose rules it would ignore.
-    func message(protocolVersion: UInt32, skipsUnknownKeys: Bool = true) -> ControlMessage {
-        let isUnreadable = protocolVersion < 8 && isLarge || !skipsUnknownKeys && !endpoints.isEmpty
-        let settings = isUnreadable ? [] : packed.map { PikoControl.Setting(key: $0.0, value: $0.1) }
-        return .tenant(id: id, settings: skipsUnknownKeys ? settings : ReleasedSettings.tenant(settings))
-    }
+    /// The message that tells a worker about the tenant.
+    var message: ControlMessage { .tenant(id: id, settings: packed.map { PikoControl.Setting(key: $0.0, value: $0.1) }) }
 }

@@ -63,8 +63,6 @@ final class Handover {
     private var timer: CallbackTimer?
     /// The next binaries, held open until the exec.
     private var next: (supervisor: HeldProgram, worker: HeldProgram)?
-    /// The optional parts of the state that the next program understands.
-    private var nextKnows = (clusters: true, quotas: false, agents: false, usage: false)
     /// The previous binaries and their settings, kept until the upgrade can no longer be rolled back. They may not know newer keys.
     private var previous: (supervisor: HeldProgram, worker: HeldProgram, settings: [(String, String)])?
 
@@ -90,7 +88,6 @@ final class Handover {
     /// Executes a program that has passed its trial run.
     func upgrade(to supervisor: HeldProgram, worker: HeldProgram) {
         next = (supervisor, worker)
-        nextKnows = (clusters: true, quotas: true, agents: true, usage: true)
         replace(with: supervisor.description, .upgrade)
     }
 
@@ -116,14 +113,10 @@ final class Handover {
     /// Remembers the program that wrote `state`.
     func keepForRollback(_ state: TakenState, supervisor: HeldProgram, worker: HeldProgram) {
         previous = (supervisor, worker, state.settings)
-        nextKnows = (state.cluster != nil, state.quotas != nil, state.agents != nil, state.usage != nil)
     }
 
     /// Forgets the previous program after a successful upgrade.
-    func commit() {
-        previous = nil
-        nextKnows = (nextKnows.clusters, false, false, false)
-    }
+    func commit() { previous = nil }
 
     /// A snapshot of the state to hand over. The node keeps running.
     func state() -> TakenState {
@@ -136,15 +129,15 @@ final class Handover {
             supervisorProgram: parts.own.description, workerProgram: parts.program.description)
         state.tunnels = registry.routes.tunnels
         state.losses = registry.routes.losses
-        if nextKnows.quotas { state.quotas = memory.quotas.descriptor }
-        if nextKnows.agents { state.agents = memory.agents.descriptor }
-        if nextKnows.usage { state.usage = memory.usage.descriptor }
+        state.quotas = memory.quotas.descriptor
+        state.agents = memory.agents.descriptor
+        state.usage = memory.usage.descriptor
         state.keySets = keySets.kept.filter { $0.bytes.count <= TakenState.keySetBytesMax }
         state.cluster = cluster()?.taken
         state.workers = pool.processes.workers.filter(\.isLinked).map { process in
             TakenState.Worker(
                 worker: process.worker, generation: process.generation, place: process.place, slab: process.slab,
-                pid: process.child.pid, link: -1, protocolVersion: process.link.protocolVersion, passed: process.passed,
+                pid: process.child.pid, link: -1, passed: process.passed,
                 pinged: process.pinged, held: [], isLeaving: lifecycle.machine.isLeaving(process.worker),
                 isCut: lifecycle.machine.isCut(process.worker), isParting: lifecycle.machine.isParting(process.worker),
                 deadline: lifecycle.machine.deadline(of: process.worker), version: process.version, features: process.link.features)
@@ -268,11 +261,9 @@ final class Handover {
         return state
     }
 
-    /// Takes the gossip port out of the loop. Without memory for the core's state the next program joins anew. For a program that
-    /// knows nothing of clusters this is the end of the membership.
+    /// Takes the gossip port out of the loop. Without memory for the core's state the next program joins anew.
     private func detachCluster(_ done: @escaping (TakenState.Cluster?) -> Void) {
         guard let cluster = cluster() else { return done(nil) }
-        guard nextKnows.clusters else { return cluster.leave { done(nil) } }
         cluster.detach { taken, snapshot in
             guard var taken else { return done(nil) }
             let bytes = [UInt8](copying: snapshot.span)

@@ -18,8 +18,6 @@ struct ReloadOutcome {
     var changed: [String] = []
     /// Keys that the file changes and that can't be changed, each with the reason.
     var kept: [String] = []
-    /// What workers from before an upgrade could not apply.
-    var unheard: [String] = []
     /// Steps that failed after the configuration came into force. The node repeats them.
     var unfinished: [String] = []
     var generation: UInt32 = 0
@@ -30,12 +28,11 @@ struct ReloadOutcome {
             let text = "the new configuration is in force, but \(unfinished.joined(separator: ", and ")); the server keeps trying"
             return .object([JSONMember("error", .string("\(text), so check its limits on descriptors and memory, and reload again"))])
         }
-        return .object(
-            [
-                JSONMember("generation", .integer(Int64(generation))),
-                JSONMember("changed", .array(changed.map { .string($0) })),
-                JSONMember("unchanged", .array(kept.map { .string($0) })),
-            ] + (unheard.isEmpty ? [] : [JSONMember("unheard", .array(unheard.map { .string($0) }))]))
+        return .object([
+            JSONMember("generation", .integer(Int64(generation))),
+            JSONMember("changed", .array(changed.map { .string($0) })),
+            JSONMember("unchanged", .array(kept.map { .string($0) })),
+        ])
     }
 }
 
@@ -69,7 +66,6 @@ final class Reloader {
     private let keySets: KeySets
     private let revocations: RevocationWatcher
     private let configurator: WorkerConfigurator
-    private let oldNodes: OldNodes
     private let owners: OwnerTable
     private let cluster: () -> Cluster?
     private let portsMoved: () -> Void
@@ -77,7 +73,7 @@ final class Reloader {
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, pool: WorkerPool, registry: Registry, ports: PortUpdater, tenants: TenantStore,
-        keySets: KeySets, revocations: RevocationWatcher, configurator: WorkerConfigurator, oldNodes: OldNodes, owners: OwnerTable,
+        keySets: KeySets, revocations: RevocationWatcher, configurator: WorkerConfigurator, owners: OwnerTable,
         cluster: @escaping () -> Cluster?, portsMoved: @escaping () -> Void
     ) {
         self.parts = parts
@@ -89,7 +85,6 @@ final class Reloader {
         self.keySets = keySets
         self.revocations = revocations
         self.configurator = configurator
-        self.oldNodes = oldNodes
         self.owners = owners
         self.cluster = cluster
         self.portsMoved = portsMoved
@@ -117,10 +112,6 @@ final class Reloader {
             try owners.check(config)
             if !followsCluster { try AppliedGuards.check(config, stateFolder: config.stateFolder) }
             if !followsCluster { try refuseInheritedGuards(config) }
-            try oldNodes.check(config, after: lifecycle.setup.config)
-            let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
-            try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes.names, workers: features)
-            if !followsCluster { try RuleSupport.checkAffinity(config, after: lifecycle.setup.config, roster: parts.records.roster) }
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, movesGossip: movesGossip, done)
         } catch {
@@ -202,8 +193,7 @@ final class Reloader {
         outcome.generation = lifecycle.machine.currentGeneration
         // Workers look endpoints up by the new rules as soon as they have them.
         registry.configure(new.config)
-        let (told, unheard) = configurator.tellWorkers(new, changed: outcome.changed) { _ in true }
-        outcome.unheard = unheard
+        let told = configurator.tellWorkers(new) { _ in true }
         lifecycle.change = .adapting(
             Adaptation(parts.loop, waitingFor: told) { [unowned self] late in
                 lifecycle.change = .none
@@ -234,7 +224,7 @@ final class Reloader {
         revocations.follow(config)
         keySets.want(config)
         let deadPorts = ports.switchOver(to: reload.sockets)
-        outcome.unheard = configurator.tellWorkers(reload.setup, changed: outcome.changed) { $0.generation < current }.unheard
+        configurator.tellWorkers(reload.setup) { $0.generation < current }
         outcome.unfinished = deadPorts + pool.missedParts
         report(outcome, reload.sockets)
         reload.done(outcome)
@@ -270,7 +260,6 @@ final class Reloader {
             $0.field("generation", UInt64(outcome.generation))
             $0.field("changed", outcome.changed)
             if !outcome.kept.isEmpty { $0.field("unchanged", outcome.kept) }
-            if !outcome.unheard.isEmpty { $0.field("unheard", outcome.unheard) }
             if !outcome.unfinished.isEmpty { $0.field("unfinished", outcome.unfinished) }
         }
         tenants.reloaded()

@@ -39,12 +39,10 @@ struct TakeOver {
         } catch {
             throw StateError("cannot read the state: \(error)")
         }
-        var state = try TakenState(reading: bytes.span)
+        let state = try TakenState(reading: bytes.span)
         if mode != .rehearse {
             _ = OwnedDescriptor(descriptor)
             for descriptor in state.descriptors { ProcessReplacement.keepToItself(descriptor) }
-            // Programs up to 0.3.0 hand over more than fits.
-            state.dropExcessConnections()
         }
         return state
     }
@@ -69,7 +67,7 @@ struct TakeOver {
         var status: Int32 = 0
         do {
             try Rehearsal.run(try invocation(), try state())
-            TrialReport.own.json.write(into: &report)
+            TrialReport.own.write(into: &report)
         } catch {
             JSONValue.object([JSONMember("error", .string("\(error)"))]).write(into: &report)
             status = 1
@@ -93,23 +91,15 @@ private final class Rehearsal: WorkerLinkOwner {
     private static let timeMax = Duration.seconds(15)
 
     static func run(_ invocation: Invocation, _ state: TakenState) throws {
+        let members = try state.cluster == nil ? [] : members(state.setup.config)
+        if let reason = PreviousRelease.obstacle(toTakingOver: state, members: members) { throw StateError(reason) }
         let stored = try StoredSettings(invocation.strictly, environment: ProgramEnvironment.variables)
         let config: ServerConfig = try stored.load(read: FileContents.read)
         try TenantFolder.refuseEmptyAllowLists(in: config.upstream.tenantsFolder, environment: invocation.variables)
-        if let old = state.workers.first(where: { $0.protocolVersion < ControlLimits.protocolVersionMin }) {
-            throw StateError(
-                "a worker speaks control protocol \(old.protocolVersion), which version 0.1.0 and newer don't know; restart the server instead")
-        }
-        try RuleSupport.check(config, after: state.setup.config, oldNodes: [], workers: state.workers.map { ($0.worker, $0.features) })
         let log = Logger(settings: LogSettings(), clock: { SystemClock.unixNanoseconds }, sink: StandardErrorSink.shared)
         try checkRunningSettings(state, next: config, log: log)
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
-        if state.cluster != nil {
-            let machine = try GossipMachine(
-                snapshot: try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: GossipConfiguration(config),
-                seed: 1, now: SystemClock.now)
-            try PublicGossip.checkMembers(machine.nodes(now: SystemClock.now).dropFirst().map(\.node), config)
-        }
+        if state.cluster != nil { try PublicGossip.checkMembers(members, config) }
         let loop = try NodeStart.makeLoop(config)
         SignalSource.ignorePipeSignal()
         let rehearsal = try Rehearsal(config)
@@ -132,6 +122,13 @@ private final class Rehearsal: WorkerLinkOwner {
         while !rehearsal.hasEnded, loop.now < deadline { loop.runTurn(until: deadline) }
     }
 
+    /// The other nodes, as the running program knows them.
+    private static func members(_ config: ServerConfig) throws -> [GossipNode] {
+        let snapshot = try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot)
+        let machine = try GossipMachine(snapshot: snapshot, configuration: GossipConfiguration(config), seed: 1, now: SystemClock.now)
+        return machine.nodes(now: SystemClock.now).dropFirst().map(\.node)
+    }
+
     /// The takeover and the way back both begin with the settings in force, which may differ from the file's.
     private static func checkRunningSettings(_ state: TakenState, next: ServerConfig, log: Logger) throws(StateError) {
         let running: ServerConfig
@@ -142,7 +139,7 @@ private final class Rehearsal: WorkerLinkOwner {
             throw StateError("the settings in force can't be used: \(error); correct them and reload first")
         }
         for folder in [running.stateFolder, next.stateFolder] {
-            if let problem = StateFolderAccess.problem(of: folder) { throw StateError(problem) }
+            if let problem = StateFolderAccess.problem(of: folder) ?? FolderFormat.problem(of: folder) { throw StateError(problem) }
         }
         let need = DescriptorNeed(
             ports: DescriptorNeed.ports(of: running), workers: state.workers.count, newWorkers: GenerationSetup(next).workers)
@@ -194,16 +191,9 @@ extension Node {
         pool.dispatcher.take(waiting: state.waiting)
     }
 
-    /// Goes on as the same member of the cluster, or, after a program that knew of none, begins as one.
+    /// Goes on as the same member of the cluster, or begins as one if the previous program could not open the gossip port.
     private func takeUpCluster(_ state: TakenState, mode: TakeOverMode) throws(SystemError) {
-        var config = state.setup.config
-        // What that program did not know stands in the file alone.
-        if state.cluster == nil, let file = try? parts.readConfig() {
-            config.cluster = file.cluster
-            var known = state.setup.config
-            known.cluster = file.cluster
-            lifecycle.setups[machine.currentGeneration] = GenerationSetup(known).with(credentials: setup.credentials)
-        }
+        let config = state.setup.config
         do {
             if let taken = state.cluster {
                 let sockets = GossipSockets(

@@ -3,8 +3,7 @@
 // Layout: 8 bytes of magic, a 4-byte version, a 4-byte length, so many bytes of JSON; then each registered tunnel as a worker's
 // number (4 bytes), a length (2 bytes) and the control message `register`; then each message that waits for a worker as its number
 // (4 bytes), a length (4 bytes) and the message. Numbers are little-endian. A program that does
-// not know the version does not take over. The quotas that tunnels draw from are in `register` only when the memory of the quotas comes
-// along, which tells that the next program knows them. What is added later is optional, so that the program before can take it back.
+// not know the version does not take over. What is added later is optional, so that the program before can take it back.
 //
 // Descriptors are in it by their numbers: they stay open through the exec.
 
@@ -40,7 +39,6 @@ struct TakenState {
         var slab: Int
         var pid: Int32
         var link: Int32
-        var protocolVersion: UInt32
         var passed: UInt64
         var pinged: UInt64
         var held: [[UInt8]]
@@ -51,16 +49,11 @@ struct TakenState {
         var isParting = false
         /// Whether it said that nothing is left, to a program that did nothing about it any more.
         var hasDrained = false
-        /// When its time is over, and its program's version. Version 0.1.0 writes neither.
+        /// When its time is over.
         var deadline: Instant?
-        var version: String?
-        /// The features that the worker announced. Version 0.1.0 drops them, and the worker then gets no tagged fields.
+        var version = BuildInfo.version
+        /// The features that the worker announced.
         var features: ControlFeatures = []
-
-        fileprivate var optionalMembers: [JSONMember] {
-            [deadline.map { JSONMember("deadline", .integer(Int64(bitPattern: $0.nanoseconds))) }, version.map { JSONMember("version", .string($0)) }]
-                .compactMap { $0 }
-        }
     }
 
     /// A socket of one of the node's ports; with a peer: a connection that waits for a worker.
@@ -113,12 +106,10 @@ struct TakenState {
     /// Connections to the control socket that wait for the outcome.
     var askers: [Int32] = []
     var counters: Int32
-    /// The memory of the quotas, for a program that knows them.
-    var quotas: Int32?
-    /// That of the agents, likewise.
-    var agents: Int32?
-    /// The totals of tenants, likewise.
-    var usage: Int32?
+    /// The other shared memory. A trial run needs none of it.
+    var quotas: Int32 = -1
+    var agents: Int32 = -1
+    var usage: Int32 = -1
     var tunnels: [RegisteredTunnel] = []
     var losses: [EndpointLoss] = []
     /// Signals that came too late for the program that wrote it.
@@ -147,7 +138,7 @@ struct TakenState {
     var descriptors: [Int32] {
         workers.map(\.link) + listeners.map(\.descriptor) + waiting.map(\.descriptor) + askers
             + [counters, supervisorProgram.descriptor, workerProgram.descriptor] + (control.map { [$0.descriptor] } ?? [])
-            + [quotas, agents, usage].compactMap { $0 } + (cluster?.descriptors ?? []) + (nextWorkerProgram.map { [$0.descriptor] } ?? [])
+            + [quotas, agents, usage] + (cluster?.descriptors ?? []) + (nextWorkerProgram.map { [$0.descriptor] } ?? [])
     }
 
     /// Closes the waiting connections for whose copies there are no descriptors. The latest go first.
@@ -176,18 +167,9 @@ struct TakenState {
         for index in copy.waiting.indices { try duplicate(&copy.waiting[index].descriptor) }
         for index in copy.askers.indices { try duplicate(&copy.askers[index]) }
         try duplicate(&copy.counters)
-        if var quotas = copy.quotas {
-            try duplicate(&quotas)
-            copy.quotas = quotas
-        }
-        if var agents = copy.agents {
-            try duplicate(&agents)
-            copy.agents = agents
-        }
-        if var usage = copy.usage {
-            try duplicate(&usage)
-            copy.usage = usage
-        }
+        try duplicate(&copy.quotas)
+        try duplicate(&copy.agents)
+        try duplicate(&copy.usage)
         try duplicate(&copy.supervisorProgram.descriptor)
         try duplicate(&copy.workerProgram.descriptor)
         if var control = copy.control {
@@ -219,7 +201,7 @@ struct TakenState {
         var message = ByteBuffer()
         for tunnel in tunnels {
             message.removeAll()
-            let drawn = TunnelQuotas(quotas == nil ? [] : tunnel.quotas)
+            let drawn = TunnelQuotas(tunnel.quotas)
             ControlMessage.register(tunnel: tunnel.tunnel, endpoint: tunnel.endpoint, kind: tunnel.kind, quotas: drawn).encode(into: &message)
             Self.append(UInt64(tunnel.worker), bytes: 4, to: &buffer)
             Self.append(UInt64(message.count), bytes: 2, to: &buffer)
@@ -255,12 +237,13 @@ struct TakenState {
                 JSONMember("worker", number(worker.worker)), JSONMember("generation", number(worker.generation)),
                 JSONMember("place", number(worker.place)), JSONMember("slab", number(worker.slab)),
                 JSONMember("pid", number(worker.pid)), JSONMember("link", number(worker.link)),
-                JSONMember("protocol", number(worker.protocolVersion)), JSONMember("passed", number(worker.passed)),
+                JSONMember("protocol", number(ControlLimits.protocolVersion)), JSONMember("passed", number(worker.passed)),
                 JSONMember("pinged", number(worker.pinged)),
                 JSONMember("leaving", .bool(worker.isLeaving)), JSONMember("cut", .bool(worker.isCut)),
                 JSONMember("parting", .bool(worker.isParting)),
                 JSONMember("drained", .bool(worker.hasDrained)), JSONMember("features", number(worker.features.rawValue)),
-            ] + worker.optionalMembers)
+                JSONMember("version", .string(worker.version)),
+            ] + (worker.deadline.map { [JSONMember("deadline", number($0.nanoseconds))] } ?? []))
         }
         var members = [
             JSONMember("written_by", .string(writtenBy)), JSONMember("started", number(started)),
@@ -272,10 +255,8 @@ struct TakenState {
             JSONMember("waiting", .array(waiting.map(socket))), JSONMember("askers", .array(askers.map { number($0) })),
             JSONMember("counters", number(counters)), JSONMember("supervisor_program", program(supervisorProgram)),
             JSONMember("worker_program", program(workerProgram)), JSONMember("tunnels", number(tunnels.count)),
+            JSONMember("quotas", number(quotas)), JSONMember("agents", number(agents)), JSONMember("usage", number(usage)),
         ]
-        if let quotas { members.append(JSONMember("quotas", number(quotas))) }
-        if let agents { members.append(JSONMember("agents", number(agents))) }
-        if let usage { members.append(JSONMember("usage", number(usage))) }
         if let nextWorkerProgram { members.append(JSONMember("next_worker_program", program(nextWorkerProgram))) }
         if !signals.isEmpty { members.append(JSONMember("signals", .array(signals.map { number($0) }))) }
         if !losses.isEmpty {
@@ -411,11 +392,12 @@ struct TakenState {
         return Worker(
             worker: try fields.number("worker"), generation: try fields.number("generation"), place: try fields.number("place"),
             slab: try fields.number("slab"), pid: try fields.number("pid"), link: try fields.number("link"),
-            protocolVersion: try fields.number("protocol"), passed: UInt64(bitPattern: try fields.integer("passed")),
+            passed: UInt64(bitPattern: try fields.integer("passed")),
             pinged: UInt64(bitPattern: try fields.integer("pinged")), held: [],
             isLeaving: json["leaving"] == .bool(true), isCut: json["cut"] == .bool(true), isParting: json["parting"] == .bool(true),
             hasDrained: json["drained"] == .bool(true),
-            deadline: json["deadline"]?.integer.map { Instant(nanoseconds: UInt64(bitPattern: $0)) }, version: json["version"]?.string,
+            deadline: json["deadline"]?.integer.map { Instant(nanoseconds: UInt64(bitPattern: $0)) },
+            version: json["version"]?.string ?? "unknown",
             features: ControlFeatures(rawValue: UInt64(bitPattern: json["features"]?.integer ?? 0)))
     }
 

@@ -62,9 +62,10 @@ final class Upgrader {
                 switch result {
                 case .failure(let error):
                     upgradeFailed(error.description, reply)
-                case .success(let report) where TrialReport(json: report).isTooOld:
+                case .success(let report) where TrialReport(json: report).release < .previous:
                     let version = report["version"]?.string ?? "?"
-                    upgradeFailed("version \(version) is too old; a node can go back only to 0.11.0 (docs/upgrading.md)", reply)
+                    let rule = "a node can go back only to \(BuildInfo.previousVersion) (docs/upgrading.md)"
+                    upgradeFailed("version \(version) is too old; \(rule)", reply)
                 case .success(let report):
                     if let reason = features.compactMap({ $0.objection(toProgram: report) }).first { return upgradeFailed(reason, reply) }
                     handOver(to: supervisor, worker: worker, report: report, reply)

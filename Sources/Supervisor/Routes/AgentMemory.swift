@@ -27,9 +27,9 @@ final class AgentMemory {
         self.region = region
     }
 
-    /// That of the program before, or a new one when it left none: its agents are counted when they have connected anew.
-    static func taken(_ descriptor: Int32?, slabs: Int) throws(SystemError) -> AgentMemory {
-        if let descriptor, let taken = AgentMemory(adopting: descriptor) { return taken }
+    /// That of the program before, or a new one if that can't be read: its agents are counted when they have connected anew.
+    static func taken(_ descriptor: Int32, slabs: Int) throws(SystemError) -> AgentMemory {
+        if let taken = AgentMemory(adopting: descriptor) { return taken }
         return try AgentMemory(slabs: slabs)
     }
 

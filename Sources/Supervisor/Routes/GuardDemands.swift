@@ -40,7 +40,7 @@ final class GuardDemands: NodeFeature {
         if registry.routes.tunnelCount > 0 { checker.schedule(after: Self.upgradeDelay) }
     }
 
-    /// An older program would never withdraw the notes. A newer one publishes them again.
+    /// The next program publishes the notes again.
     func stop() {
         checker.cancel()
         for demand in local.keys { cluster()?.publish(.demand(demand), isPresent: false) }

@@ -24,7 +24,6 @@ final class ListenerNotes: NodeFeature {
     private var settings = AffinitySettings()
     /// Set while some endpoint may have affinity.
     private var rules: AccessMap?
-    private var olderNodes: Set<String> = []
     /// Endpoints with a session that is still being registered. If it is refused, no event says so.
     private var unsettled: Set<ExactName> = []
     /// This node's `stopped` notes, oldest first.
@@ -48,9 +47,7 @@ final class ListenerNotes: NodeFeature {
         self.reporter = reporter
         self.readiness = readiness
         self.cluster = cluster
-        registry.listeners = { [unowned self, unowned registry] endpoint in
-            sessions.list(of: endpoint, holders: registry.routes.remote.holders(of: endpoint), olderNodes: olderNodes)
-        }
+        registry.listeners = { [unowned self] in sessions.list(of: $0) }
     }
 
     /// The notes stay published during an upgrade, so that no client moves. Those of ended sessions go now.
@@ -65,10 +62,6 @@ final class ListenerNotes: NodeFeature {
     }
 
     func stop() { timer.cancel() }
-
-    var capabilityUses: [CapabilityUse] {
-        settings.isSetByRule ? [CapabilityUse(capability: .affinity, fault: "can't read rules with affinity")] : []
-    }
 
     var problems: [Problem] {
         let fault = "has more than \(ListenerList.sessionsMax) tunnels, so its sticky clients can change replicas between nodes"
@@ -107,13 +100,12 @@ final class ListenerNotes: NodeFeature {
         if settings.isUsed { readAll() }
     }
 
-    /// A worker or node of 0.11.0 would take a listener's full number for another listener's, and move its clients.
+    /// A worker or node of the previous release would take a listener's full number for another listener's, and move its clients.
     private func reviewListenerNumbers() {
         let workers = registry.processes.workers.filter(\.isLinked)
-        let hasOlderWorker = workers.contains { !$0.link.features.contains(ControlFeatures(field: .stoppedSession)) }
-        // A node appears before its version is known.
-        let hasOlderNode = (cluster()?.known ?? [:]).values.contains { !$0.version.isEmpty && !$0.supports(.safeDefaults) }
-        agents.allowFullListeners(!hasOlderWorker && !hasOlderNode)
+        let hasPreviousWorker = workers.contains { PreviousRelease.isWorker($0.link.features) }
+        let hasPreviousNode = (cluster()?.known ?? [:]).values.contains { $0.release < .own }
+        agents.allowFullListeners(!hasPreviousWorker && !hasPreviousNode)
     }
 
     /// The other nodes hear of the stop first, so that they never begin to wait.
@@ -173,9 +165,7 @@ final class ListenerNotes: NodeFeature {
         case .note(.stopped(let note), let node, isPresent: true):
             change(note.endpoint.text) { $0.removeStopped(Self.session(of: note, at: node), of: note.endpoint.text) }
         case .nodeGone(let node): forget(node)
-        case .membersChanged:
-            findOlderNodes()
-            reviewListenerNumbers()
+        case .membersChanged: reviewListenerNumbers()
         case .note: break
         }
     }
@@ -202,12 +192,6 @@ final class ListenerNotes: NodeFeature {
             }
         }
         reviewSoon()
-    }
-
-    private func findOlderNodes() {
-        let older = Set((cluster()?.known ?? [:]).values.filter { !$0.supports(.affinity) }.map(\.id))
-        guard exchange(&olderNodes, with: older) != older else { return }
-        for endpoint in sessions.endpoints where sessions.hasSeveralListeners(endpoint) { registry.listenersChanged(endpoint) }
     }
 
     // MARK: Changes
@@ -255,6 +239,5 @@ private struct AffinitySettings: Equatable {
         added = guards.filter { $0.affinity != nil }
     }
 
-    var isSetByRule: Bool { !listed.isEmpty || !ofTenants.isEmpty || !added.isEmpty }
-    var isUsed: Bool { usual != .off || isSetByRule }
+    var isUsed: Bool { usual != .off || !listed.isEmpty || !ofTenants.isEmpty || !added.isEmpty }
 }

@@ -69,14 +69,13 @@ struct ListenerSessions {
         }
     }
 
-    /// What a worker needs; nil if clients have no choice. `olderNodes`: their notes date from before a rollback.
-    func list(of endpoint: String, holders: @autoclosure () -> [String], olderNodes: Set<String>) -> ListenerList? {
+    /// What a worker needs; nil if clients have no choice.
+    func list(of endpoint: String) -> ListenerList? {
         guard hasSeveralListeners(endpoint), let all = sessions[endpoint] else { return nil }
-        let current = all.filter { $0.node.map(olderNodes.contains) != true }
-        let sorted = current.sorted { $0.agent < $1.agent }
+        let sorted = all.sorted { $0.agent < $1.agent }
         let open = sorted.filter { $0.departure == nil }
         // Departures get the room that is left, so that they never make a list incomplete.
         let departed = sorted.filter { $0.departure != nil }.prefix(max(0, ListenerList.sessionsMax - open.count))
-        return ListenerList(open + departed, isComplete: olderNodes.isEmpty || olderNodes.isDisjoint(with: holders()))
+        return ListenerList(open + departed, isComplete: true)
     }
 }

@@ -77,7 +77,7 @@ final class PostgresSurvey {
         let workers = processes.workers.filter(\.isLinked)
         inquiries.askAnew(question, workers) { [count = workers.count] answer in
             guard answer.isWhole else { return done(.failure(.failed("a worker did not answer"))) }
-            guard answer.contributors.count == count else { return done(.failure(.failed("a worker of an older version still runs"))) }
+            guard answer.contributors.count == count else { return done(.failure(.failed("a worker of the previous release still runs"))) }
             let text = Array("[".utf8) + answer.elements + Array("]".utf8)
             let lists = (try? JSONValue.parse(text.span))?.array
             done(lists.map { .success(Set($0.flatMap(\.allStrings))) } ?? .failure(.failed("a worker's answer is malformed")))

@@ -30,9 +30,9 @@ final class QuotaMemory {
         self.region = region
     }
 
-    /// That of the program before, or a new one when it left none.
-    static func taken(_ descriptor: Int32?, slabs: Int) throws(SystemError) -> QuotaMemory {
-        if let descriptor, let taken = QuotaMemory(adopting: descriptor, slabs: slabs) { return taken }
+    /// That of the program before, or a new one if that can't be read.
+    static func taken(_ descriptor: Int32, slabs: Int) throws(SystemError) -> QuotaMemory {
+        if let taken = QuotaMemory(adopting: descriptor, slabs: slabs) { return taken }
         return try QuotaMemory(slabs: slabs)
     }
 

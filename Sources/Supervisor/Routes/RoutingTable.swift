@@ -258,12 +258,9 @@ struct RoutingTable {
 
     /// Every tunnel, for another program that takes the table over.
     var tunnels: [RegisteredTunnel] {
-        var all = registered.flatMap { worker, tunnels in
+        registered.flatMap { worker, tunnels in
             tunnels.map { RegisteredTunnel(worker: worker, tunnel: $0.key, endpoint: $0.value.endpoint, kind: $0.value.kind, quotas: $0.value.quotas) }
         }
-        // Up to version 0.8.0, both kinds share one limit, and a full table drops what comes last.
-        _ = all.partition { $0.kind == .dataConnections }
-        return all
     }
 
     /// The latest losses, for another program that takes the table over. Its state has room for only some.

@@ -1,5 +1,6 @@
 // What `StateFile` has to know about one kind of file in `server.state_dir`. Pure.
 
+internal import PikoMigrations
 import PikoNodeState
 import PikoOwners
 import PikoServerSettings
@@ -9,7 +10,7 @@ struct StateFormat {
     let name: String
     /// The log's message when the file can't be read or written.
     var failure: StaticString = "cannot save state for the next start"
-    /// The text around the size, in the file's first lines. Version 0.3.0 ignores it. Nil: the file's syntax shows where it ends.
+    /// The text around the size, in the file's first lines. Nil: the file's syntax shows where it ends.
     var frame: (before: String, after: String)?
 
     static let devicesHeader = "piko devices 1"
@@ -31,11 +32,11 @@ struct StateFormat {
     /// The file that holds `body`.
     func framing(_ body: [UInt8]) -> [UInt8] { frame.map { Array("\($0.before)\(body.count)\($0.after)\n".utf8) + body } ?? body }
 
-    /// Whether the file is empty, holds only zeros, or has less than it states. Files of version 0.3.0 state no size.
+    /// Whether the file is empty, holds only zeros, or has less than it states.
     func isCut(_ file: [UInt8]) -> Bool {
         if file.allSatisfy({ $0 == 0 }) { return true }
         guard let frame else { return false }
-        guard file.starts(with: frame.before.utf8) else { return file.last != 0x0A && frame.before.utf8.starts(with: file) }
+        guard file.starts(with: frame.before.utf8) else { return FormsOf0_3_0.isCut(withoutSize: file, sizePrefix: frame.before) }
         let rest = file.dropFirst(frame.before.utf8.count)
         let digits = rest.prefix { (0x30...0x39).contains($0) }
         guard let end = rest.firstIndex(of: 0x0A) else { return true }

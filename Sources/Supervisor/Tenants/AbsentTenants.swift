@@ -103,7 +103,7 @@ final class AbsentTenants: NodeFeature {
     }
 
     func recordsStateChanged() {
-        let gone = exchange(&live, with: Set(records.currentPeers)).subtracting(live)
+        let gone = exchange(&live, with: Set(records.peers)).subtracting(live)
         let known = Set((records.roster.others.map(\.id) + [records.nodeID]).flatMap { [$0, $0 + PeerFiles.awayMark] })
         let changes = records.records(of: .nodeTenants).flatMap { record -> [RecordChange] in
             let node = PeerFiles.node(of: record.key)

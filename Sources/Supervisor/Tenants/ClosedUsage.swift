@@ -20,7 +20,7 @@ struct ClosedUsage {
         return "\(name)/closed-\(owner.isEmpty ? "file" : owner)"
     }
 
-    /// `owner`: nil if the totals come from version 0.4.0.
+    /// `owner`: nil if the stored totals name none.
     mutating func close(_ usage: TenantUsage, owner: String?) {
         var row = usage
         row.tenant = rows.count < Self.rowsMax ? "\(usage.tenant)/\(owner ?? "unknown")" : Self.sharedID

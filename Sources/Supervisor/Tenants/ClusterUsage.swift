@@ -7,7 +7,7 @@ import PikoRecords
 import PikoTelemetry
 import PikoText
 
-/// Adds up the sheets. While a live node has none, it adds up each live node's own totals instead.
+/// Adds up the sheets. Without a cluster key, it adds up each live node's own totals instead.
 struct ClusterUsage: OperationSource {
     private let parts: NodeParts
     private let sheets: UsageExchange
@@ -30,36 +30,20 @@ struct ClusterUsage: OperationSource {
     private var liveNodes: [String] { ([parts.records.nodeID] + roster.live.map(\.id)).sorted() }
 
     /// Nil unless all live nodes share their sheets.
-    private var book: UsageBook? { parts.records.currentPeers.count == roster.live.count ? sheets.book : nil }
-
-    /// The live nodes' own totals lack the share of a node that has gone, and a clone's totals repeat those of its original.
-    private var refusalOfOwnTotals: Refusal? {
-        guard sheets.book?.account.ledger.names.isEmpty == false, let old = roster.live.first(where: { !$0.member.supports(.members) })
-        else {
-            return nil
-        }
-        let hasStopped = roster.others.contains { $0.state == .stopped && $0.member.supports(.members) }
-        let hasRemoved = parts.records.map.all.contains { $0.key.kind == .node && $0.value == nil }
-        guard hasStopped || hasRemoved || liveNodes.contains(where: { $0.contains(CloneCheck.mark) }) else { return nil }
-        let reason = "its version can't share totals, so stopped, removed and cloned nodes would be miscounted; upgrade it"
-        return Refusal(.incomplete, "node \(roster.label(old.id)): \(reason)")
-    }
+    private var book: UsageBook? { parts.records.peers.count == roster.live.count ? sheets.book : nil }
 
     private func refusal(_ failures: [String: CallFailure] = [:]) -> Refusal? {
         var reasons = failures.mapValues(\.description)
         for node in roster.ids(.unreachable) { reasons[node] = "it is unreachable (if it is permanently gone, use piko nodes remove)" }
         let records = parts.records
         if records.standing.lacksFirstCopy { reasons[records.nodeID] = "it has not reached its cluster yet" }
-        if records.progress == .isolated, reasons.isEmpty {
-            for address in records.formerPeers.addresses { reasons[address] = "it is unreachable" }
-        }
+        for node in roster.tooOld { reasons[node.id] = CallFailure.tooOld.description }
         if reasons.isEmpty { return nil }
         let lines = reasons.sorted { $0.key < $1.key }.map { "node \(roster.label($0.key)): \($0.value)" }
         return Refusal(.incomplete, lines.joined(separator: "; ") + "; without it the totals are incomplete")
     }
 
     func total(of tenant: String, _ reply: @escaping (Reply) -> Void) {
-        if let refusal = refusalOfOwnTotals { return reply(Reply(refusal)) }
         var document = UsageDocument()
         document.tenant = tenant
         document.countedNodes = liveNodes
@@ -76,16 +60,16 @@ struct ClusterUsage: OperationSource {
         let owner = book.owners.id(tenant)
         var ledger = book.account.ledger.only(owner)
         let request = ledger.request(owner: owner)
-        Gathering.ask(parts.records.currentPeers, { sheets.ask($0, request, done: $1) }) { pages in
+        Gathering.ask(parts.records.peers, { sheets.ask($0, request, done: $1) }) { pages in
             for sheet in pages.answers.values.flatMap(\.sheets) { ledger.merge(sheet) }
             document.figures = UsageFigures(row: ledger.total(of: owner))
             finish(pages.failures)
         }
     }
 
-    /// Without sheets, it answers as an older version would. The command then asks each node's admin port, which needs no cluster key.
+    /// Without sheets, the command asks each node's admin port, which needs no cluster key.
     private func list(_ reply: @escaping (Reply) -> Void) {
-        if let refusal = refusalOfOwnTotals { return reply(Reply(refusal)) }
+        if !roster.tooOld.isEmpty, let refusal = refusal() { return reply(Reply(refusal)) }
         guard let book else { return reply(Reply(Refusal(.unknown, "not all nodes share their totals; add up each node's /status/usage"))) }
         sheets.pullAll { failures in
             if let refusal = refusal(failures) { return reply(Reply(refusal)) }
@@ -94,7 +78,6 @@ struct ClusterUsage: OperationSource {
             let lines = ledger.owners.map { TenantFigures(tenant: book.owners.name($0), UsageFigures(row: ledger.total(of: $0))) }
             var list = UsageList()
             list.tenants = TenantFigures.sum(lines)
-            list.uncountedNodes = roster.nodes(without: .members)
             reply(Reply(list.json))
         }
     }

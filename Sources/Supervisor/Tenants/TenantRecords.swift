@@ -52,14 +52,14 @@ struct StoredTenant {
 
     /// Stores all fields in the base.
     var copy: RecordChange {
-        .set(key, json.updating(fields: ["dormant": settings.dormant, FieldRecords.copyMark: .bool(true)]).documentBytes)
+        .set(key, FieldRecords.markedAsCopy(json.updating(fields: ["dormant": settings.dormant])).documentBytes)
     }
 
     /// The records that lead here from an earlier version. `isNamed`: whether the request has a top-level key.
-    func changes(since old: StoredTenant, naming isNamed: (String) -> Bool, yieldsToOlderNodes: Bool) -> [RecordChange] {
+    func changes(since old: StoredTenant, naming isNamed: (String) -> Bool) -> [RecordChange] {
         let document = old.overrides ?? FieldRecords(.tenantField, id: id, base: old.fields)
         let patch = document.patch(to: fields) { isNamed(String($0.prefix { $0 != "." })) }
-        return document.changes(for: patch, yieldsToOlderNodes: yieldsToOlderNodes) + [copy]
+        return document.changes(for: patch) + [copy]
     }
 
     /// The ending keeps only the name.
@@ -184,9 +184,9 @@ struct TenantRecords {
     }
 
     /// The records that bring one tenant's base up to date after concurrent writes, or drop what an ended one has left.
-    mutating func nextRepair(_ map: RecordMap, isMixed: Bool) -> [RecordChange]? {
+    mutating func nextRepair(_ map: RecordMap) -> [RecordChange]? {
         guard let id = untidy.popFirst() else { return nil }
-        return self[id].map { $0.changes(since: $0, naming: { _ in false }, yieldsToOlderNodes: isMixed) } ?? leftovers(of: id, map)
+        return self[id].map { $0.changes(since: $0, naming: { _ in false }) } ?? leftovers(of: id, map)
     }
 
     /// Returns why the tenant is blocked, or nil.

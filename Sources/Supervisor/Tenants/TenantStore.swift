@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoGossip
+internal import PikoMigrations
 import PikoOwners
 import PikoReactor
 import PikoRecords
@@ -16,7 +17,6 @@ final class TenantStore: NodeFeature {
     private let lifecycle: Lifecycle
     private let keySets: KeySets
     private let configurator: WorkerConfigurator
-    private let oldNodes: OldNodes
     private var folder = TenantFolder() { didSet { isReadingOutdated = true } }
     private let reader: DiskQueue
     /// Whether `folder` has changed since the thread got its copy.
@@ -54,11 +54,9 @@ final class TenantStore: NodeFeature {
     private var postponed: [() -> Void] = []
     private lazy var continuation = CallbackTimer(parts.loop) { [unowned self] in applyChanges() }
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, oldNodes: OldNodes, usage: UsageFile)
-    {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, usage: UsageFile) {
         self.usage = usage
         stored = TenantRecords(parts.records.map)
-        self.oldNodes = oldNodes
         self.parts = parts
         self.lifecycle = lifecycle
         self.keySets = keySets
@@ -70,8 +68,7 @@ final class TenantStore: NodeFeature {
         record.merge = { [unowned self] stored in
             storedNames = stored
             let before: [UInt8]? = folder.record
-            // Version 0.3.0 leaves an empty file when no tenant is in effect.
-            if stored.isEmpty, before?.isEmpty != false { return .blank }
+            if FormsOf0_3_0.namesNoTenant(stored), before?.isEmpty != false { return .blank }
             defer { if folder.record != before { hasChanges = true } }
             return folder.merge(record: stored) ? .merged : .incomplete("parts of the record of tenants' domains can't be used")
         }
@@ -126,9 +123,7 @@ final class TenantStore: NodeFeature {
 
     private func repair() {
         if parts.records.progress != .catchingUp, !lifecycle.isFrozen {
-            guard let changes = stored.nextRepair(parts.records.map, isMixed: !parts.records.standing.formerVersions.isEmpty) else {
-                return
-            }
+            guard let changes = stored.nextRepair(parts.records.map) else { return }
             parts.records.write(changes, isBestEffort: true)
         }
         repairer.schedule(after: Self.repairDelay)
@@ -294,24 +289,23 @@ final class TenantStore: NodeFeature {
             whole = resolve(&stored)
         }
         hasRecordChanges = false
-        var new = whole.config
-        hasChanges = oldNodes.holdBackRoutes(of: &new, after: lifecycle.setup.config)
+        hasChanges = false
+        let new = whole.config
         reportProblems()
-        let isHeldBack = hasChanges
         guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else {
-            isInStep = !isHeldBack
+            isInStep = true
             return rejectionsChanged()
         }
         isInStep = false
         isUpdating = true
         lifecycle.change = .preparing
         keySets.want(lifecycle.setup.config, new)
-        keySets.whenTried { [unowned self, new] in
+        keySets.whenTried { [unowned self] in
             guard lifecycle.machine.mayChangeTenants, !lifecycle.isFrozen else { return endUpdate() }
             let next = GenerationSetup(new, after: lifecycle.setup, keySets: files) { _ in true }
                 .with(credentials: lifecycle.setup.credentials)
-            if !isHeldBack { next.owners = whole.owners }
-            isInStep = !isHeldBack
+            next.owners = whole.owners
+            isInStep = true
             apply(next)
         }
     }
@@ -319,7 +313,7 @@ final class TenantStore: NodeFeature {
     private func apply(_ new: GenerationSetup) {
         let changes = TenantChanges(from: lifecycle.setup.config.upstream.tenants, to: new.config.upstream.tenants)
         new.reportRules(of: changes.changed, after: lifecycle.setup, parts.log)
-        let (told, _) = configurator.tellWorkers(new, changed: []) { _ in true }
+        let told = configurator.tellWorkers(new) { _ in true }
         lifecycle.change = .adapting(
             Adaptation(parts.loop, waitingFor: told) { [unowned self] _ in
                 keySets.want(new.config)

@@ -56,7 +56,7 @@ final class UsageExchange: NodeFeature {
         }
         cluster()?.farewells.append { [unowned self] done in
             book?.count()
-            let receivers = book?.account.ledger.names.isEmpty == false ? parts.records.currentPeers : []
+            let receivers = book?.account.ledger.names.isEmpty == false ? parts.records.peers : []
             Gathering.ask(receivers, { parts.calls.call($0, Self.farewellCall, [], done: $1) }, done: { _ in done() })
         }
     }
@@ -83,7 +83,7 @@ final class UsageExchange: NodeFeature {
     /// A new peer gets all sheets. When a peer goes, some nodes may have missed its last news.
     func recordsStateChanged() {
         guard isRunning, let book else { return }
-        let before = exchange(&peers, with: Set(parts.records.currentPeers))
+        let before = exchange(&peers, with: Set(parts.records.peers))
         unpulled.subtract(before.subtracting(peers))
         // The peers may not have noticed that this node has restarted.
         if before.isEmpty, let peer = peers.randomElement() { unpulled.insert(peer) }
@@ -151,9 +151,9 @@ final class UsageExchange: NodeFeature {
     /// Gets the latest sheets of all live peers. That also shows which runs have ended.
     func pullAll(done: @escaping (_ failures: [String: CallFailure]) -> Void) {
         let known = book?.account.ledger.names ?? []
-        let asked = parts.records.currentPeers
+        let asked = parts.records.peers
         Gathering.ask(asked, { pull(from: $0, done: $1) }) { [unowned self] (runs: Gathering<UInt64>) in
-            if runs.failures.isEmpty, mayFold, asked == parts.records.currentPeers { book?.fold(known.subtracting(runs.answers.values)) }
+            if runs.failures.isEmpty, mayFold, asked == parts.records.peers { book?.fold(known.subtracting(runs.answers.values)) }
             done(runs.failures)
         }
     }
@@ -162,6 +162,6 @@ final class UsageExchange: NodeFeature {
     private var mayFold: Bool {
         let records = parts.records
         guard records.isCaughtUp, records.standing.unreachable.isEmpty, records.roster.isFirst(records.nodeID) else { return false }
-        return records.currentPeers.count == records.roster.live.count
+        return records.peers.count == records.roster.live.count
     }
 }

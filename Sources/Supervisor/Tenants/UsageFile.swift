@@ -29,7 +29,7 @@ final class UsageFile {
     var added: (Source) -> Void = { _ in }
     var wasReset: (_ tenant: String) -> Void = { _ in }
     var run: UInt64? { didSet { if run != oldValue { file.save() } } }
-    /// Whose totals each name has: a stored tenant's ID, or "" for a tenant from a file. Version 0.4.0 did not note that.
+    /// Whose totals each name has: a stored tenant's ID, or "" for a tenant from a file. A stored file may lack it.
     var owners: [String: String] = [:] { didSet { hasNewOwners = true } }
     private var hasNewOwners = false
     let memory: UsageMemory

@@ -40,8 +40,8 @@ final class UsageMemory {
     }
 
     /// Reuses the previous program's memory, or creates new memory. `folder`: where the previous program kept the totals.
-    static func taken(_ descriptor: Int32?, _ folder: String) throws(SystemError) -> UsageMemory {
-        if let descriptor, let taken = UsageMemory(adopting: descriptor, folder) { return taken }
+    static func taken(_ descriptor: Int32, _ folder: String) throws(SystemError) -> UsageMemory {
+        if let taken = UsageMemory(adopting: descriptor, folder) { return taken }
         return try UsageMemory()
     }
 

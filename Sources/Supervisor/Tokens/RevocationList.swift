@@ -211,8 +211,7 @@ final class RevocationWatcher {
         // A withdrawal often comes from a change of the file.
         if !entries.allSatisfy(isRevoked) { look(then: publish) }
         let links = processes.workers.map(\.link).filter(\.hasGreeted)
-        let takeAdditions = links.allSatisfy { $0.features.contains(ControlFeatures(field: .guards)) }
-        guard takeAdditions, !list.isUntold, entries.allSatisfy(isRevoked) else { return tellWorkers() }
+        guard !list.isUntold, entries.allSatisfy(isRevoked) else { return tellWorkers() }
         FeatureUpdate.users(entries.flatMap { list.recorded[$0] ?? [] }.map { UserUpdate.revoked($0).text }).send(to: links)
     }
 
@@ -242,16 +241,8 @@ final class RevocationWatcher {
 
     private func tellWorkers() {
         list.isUntold = false
-        var unheard = 0
         for process in processes.workers where process.link.hasGreeted {
-            guard process.takesSettings else {
-                unheard += 1
-                continue
-            }
             for message in list.messages { process.link.send(message) }
-        }
-        if unheard > 0 {
-            log.warn(.server, "workers from before the upgrade don't apply the list of revoked tokens") { $0.field("workers", unheard) }
         }
     }
 }

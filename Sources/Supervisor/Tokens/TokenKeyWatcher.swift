@@ -27,10 +27,7 @@ final class TokenKeyWatcher {
     }
 
     /// Whether the worker has the current configuration.
-    private func hears(_ process: WorkerProcess) -> Bool {
-        let current = lifecycle.machine.currentGeneration
-        return process.generation == current || process.generation < current && process.takesSettings
-    }
+    private func hears(_ process: WorkerProcess) -> Bool { process.generation <= lifecycle.machine.currentGeneration }
 
     /// Reads the key files again and sends changed keys to the workers.
     func refresh() {

@@ -11,8 +11,7 @@ final class DepartureWait {
     init(_ lifecycle: Lifecycle) { self.lifecycle = lifecycle }
 
     func begin(_ processes: [WorkerProcess]) {
-        // Workers of older versions would never answer.
-        for process in processes where process.isLinked && process.link.features.contains(ControlFeatures(field: .shuttingDown)) {
+        for process in processes where process.isLinked {
             workers.insert(process.worker)
             process.link.send(.admitTunnels(false), fields: .shuttingDown)
         }

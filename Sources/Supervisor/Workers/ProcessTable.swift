@@ -63,11 +63,6 @@ final class WorkerProcess {
         if isLinked { missed.insert(part) } else { link.fail("did not get \(part)") }
     }
 
-    /// Whether it can apply a new configuration while it runs.
-    var takesSettings: Bool { link.protocolVersion >= ControlLimits.settingsVersion }
-    /// Whether it takes routes, and skips settings that it doesn't know.
-    var knowsRoutes: Bool { link.features.contains(ControlFeatures(field: .hostRoutes)) }
-
     /// A gauge of its own.
     func gauge(_ gauge: Counter) -> UInt64 { counters.value(gauge) }
 

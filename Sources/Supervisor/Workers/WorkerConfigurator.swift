@@ -67,7 +67,7 @@ final class WorkerConfigurator {
     }
 
     private func send(_ tenant: TenantConfig, to process: WorkerProcess) {
-        process.link.send(tenant.message(protocolVersion: process.link.protocolVersion, skipsUnknownKeys: process.knowsRoutes))
+        process.link.send(tenant.message)
         noteSent("tenant \(tenant.id)", tenant.flattened, to: process)
     }
 
@@ -83,7 +83,7 @@ final class WorkerConfigurator {
     /// Ends a configuration's messages. `routes`: nil if the operator's routes stay.
     private func apply(_ process: WorkerProcess, routes: [HostRoute]?) {
         var fields = ControlFields()
-        if let routes, process.knowsRoutes {
+        if let routes {
             for start in stride(from: 0, to: routes.count, by: ControlLimits.hostRoutesMax) {
                 let page = routes[start...].prefix(ControlLimits.hostRoutesMax).map(\.settingText)
                 process.link.send(.hostRoutes(page))
@@ -99,15 +99,7 @@ final class WorkerConfigurator {
         WorkerSetup(
             index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
             nodeStart: identity.started, directKey: identity.directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys,
-            settings: process.knowsRoutes ? settings(setup, for: process) : ReleasedSettings.server(setup.settings))
-    }
-
-    /// A worker without UDP would take those ports for TCP, and end at a number that both protocols use.
-    private func settings(_ setup: GenerationSetup, for process: WorkerProcess) -> [PikoControl.Setting] {
-        if process.link.features.contains(ControlFeatures(field: .udp)) || setup.config.udpAddresses.isEmpty { return setup.settings }
-        var config = setup.config
-        config.proxy.ports.removeAll(where: \.isUDP)
-        return GenerationSetup(config).settings
+            settings: setup.settings)
     }
 
     /// Sends the changes. They take effect together, with the final `apply`.
@@ -128,24 +120,14 @@ final class WorkerConfigurator {
         apply(process, routes: difference.hasOtherRoutes ? new.config.proxy.routes : nil)
     }
 
-    /// Sends the changes to workers. Also returns what workers from before an upgrade can't apply.
-    func tellWorkers(
-        _ new: GenerationSetup, changed: [String], _ isMeant: (WorkerProcess) -> Bool
-    ) -> (told: Set<UInt32>, unheard: [String]) {
+    /// Sends the changes to workers, and returns those that it has told.
+    @discardableResult
+    func tellWorkers(_ new: GenerationSetup, _ isMeant: (WorkerProcess) -> Bool) -> Set<UInt32> {
         var differences: [UInt32: SettingsDifference] = [:]
         var told: Set<UInt32> = []
-        var unheard: [String] = []
         for process in registry.processes.workers
         where process.link.hasGreeted && !lifecycle.machine.isLeaving(process.worker) && isMeant(process) {
-            let takesMany = process.link.features.contains(ControlFeatures(field: .manySettings))
-            let fits = takesMany || new.settings.count <= ControlLimits.olderSettingsMax
-            guard process.takesSettings, fits, let old = lifecycle.setups[process.generation] else {
-                if !changed.isEmpty {
-                    unheard.append(
-                        "worker \(process.worker), started before the upgrade, keeps the old values of \(changed.joined(separator: ", "))")
-                }
-                continue
-            }
+            guard let old = lifecycle.setups[process.generation] else { continue }
             let difference = differences[process.generation] ?? SettingsDifference(from: old, to: new)
             differences[process.generation] = difference
             tell(process, new, difference)
@@ -155,6 +137,6 @@ final class WorkerConfigurator {
             lifecycle.setups[generation] = new
         }
         self.changed()
-        return (told, unheard)
+        return told
     }
 }

@@ -33,8 +33,6 @@ final class WorkerLink: MessageDelegate {
     private unowned let owner: any WorkerLinkOwner
     private let timer: CallbackTimer
     private var scratch = ByteBuffer()
-    /// The version of the control protocol that the worker speaks; known once it greeted.
-    private(set) var protocolVersion = ControlLimits.protocolVersion
     /// The tagged fields that the worker understands.
     private(set) var features: ControlFeatures = []
     /// The tagged fields of the message that the owner is handling.
@@ -70,15 +68,14 @@ final class WorkerLink: MessageDelegate {
 
     /// Takes over the link to a worker from another program, with the messages that it held.
     convenience init(
-        _ loop: Loop, worker: UInt32, adopting descriptor: consuming OwnedDescriptor, greeted protocolVersion: UInt32,
-        features: ControlFeatures, held: [[UInt8]], owner: any WorkerLinkOwner
+        _ loop: Loop, worker: UInt32, adopting descriptor: consuming OwnedDescriptor, greeted features: ControlFeatures,
+        held: [[UInt8]], owner: any WorkerLinkOwner
     ) throws(SystemError) {
         self.init(owner, worker, try MessageSocket(loop, adopting: descriptor))
-        self.protocolVersion = protocolVersion
         self.features = features
         hasGreeted = true
         do throws(SystemError) {
-            if maySendFields { try sendHeld(Self.greeting(.own)) }
+            try sendHeld(Self.greeting(.own))
             for bytes in held { try sendHeld(bytes) }
         } catch {
             close()
@@ -109,9 +106,6 @@ final class WorkerLink: MessageDelegate {
         do { try sendHeld(Self.greeting(features)) } catch { fail("\(error)") }
     }
 
-    /// Whether the worker knows any field that it could send after its greeting.
-    private var maySendFields: Bool { !features.isSubset(of: ControlFeatures(field: .features)) }
-
     /// Sends what another program held; news of routes wait when the socket is full.
     private func sendHeld(_ bytes: [UInt8]) throws(SystemError) {
         do throws(SystemError) {
@@ -129,17 +123,14 @@ final class WorkerLink: MessageDelegate {
     func detach(_ done: @escaping (Int32?) -> Void) {
         guard !hasFailed else { return done(nil) }
         timer.cancel()
-        if maySendFields {
-            // The next supervisor may be an older build, so it must not find tagged fields in the socket.
-            greet(announcing: [])
-            send(.inquire(request: Self.withdrawalRequest, path: ""))
-        }
+        // The next supervisor may be another release, so it must not find tagged fields in the socket.
+        greet(announcing: [])
+        send(.inquire(request: Self.withdrawalRequest, path: ""))
         guard socket.isOpen, !hasFailed else { return done(nil) }
         isHolding = true
         for (endpoint, version) in changes { send(.routeChanged(endpoint: endpoint.text, version: version)) }
         changes = [:]
         detached = done
-        guard maySendFields else { return detachSocket() }
         withdrawal = CallbackTimer(socket.loop) { [unowned self] in detachSocket() }
         withdrawal?.schedule(after: .seconds(1))
     }
@@ -246,7 +237,6 @@ final class WorkerLink: MessageDelegate {
                 return fail("piko-worker has version \(binary), but the supervisor has \(BuildInfo.version)")
             }
             hasGreeted = true
-            protocolVersion = version
             features = receivedFields.features
             owner.linkGreeted(self)
         } else if withdrawal != nil, case .inquiryPage(Self.withdrawalRequest, _, _) = message {

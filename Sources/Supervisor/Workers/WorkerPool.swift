@@ -122,7 +122,7 @@ final class WorkerPool {
         for taken in state.workers {
             do throws(SystemError) {
                 try adopt(taken)
-                processes[taken.worker]?.version = taken.version ?? state.writtenBy
+                processes[taken.worker]?.version = taken.version
             } catch {
                 sayLost(taken, error)
                 lost.append(taken.worker)
@@ -160,9 +160,7 @@ final class WorkerPool {
         do throws(SystemError) {
             let worker = taken.worker
             let child = try ChildProcess.adopt(loop, pid: taken.pid) { [unowned self] status in ended(worker, status) }
-            let link = try WorkerLink(
-                loop, worker: worker, adopting: socket, greeted: taken.protocolVersion, features: taken.features, held: taken.held,
-                owner: owner)
+            let link = try WorkerLink(loop, worker: worker, adopting: socket, greeted: taken.features, held: taken.held, owner: owner)
             let process = WorkerProcess(
                 worker: worker, generation: taken.generation, place: taken.place, slab: taken.slab, child: child, link: link,
                 counters: Counters(slab: memory.region.slab(taken.slab)))
@@ -234,10 +232,10 @@ final class WorkerPool {
         do throws(SystemError) {
             var pair = try MessageSocket.pair()
             one.link.send(
-                .sibling(of: other, for: one), fields: ControlFields(announcing: other.link.features),
+                .sibling(of: other), fields: ControlFields(announcing: other.link.features),
                 taking: [pair.takeFirst().take()])
             other.link.send(
-                .sibling(of: one, for: other), fields: ControlFields(announcing: one.link.features),
+                .sibling(of: one), fields: ControlFields(announcing: one.link.features),
                 taking: [pair.takeSecond().take()])
         } catch {
             log.warn(.server, "cannot connect two workers; trying again soon") { $0.field("err", error.description) }
@@ -393,10 +391,8 @@ final class WorkerPool {
 }
 
 extension ControlMessage {
-    /// The news of another worker, and which version both speak.
-    fileprivate static func sibling(of process: WorkerProcess, for receiver: WorkerProcess) -> ControlMessage {
-        .sibling(
-            worker: process.worker, generation: process.generation,
-            protocolVersion: min(process.link.protocolVersion, receiver.link.protocolVersion))
+    /// The news of another worker.
+    fileprivate static func sibling(of process: WorkerProcess) -> ControlMessage {
+        .sibling(worker: process.worker, generation: process.generation, protocolVersion: ControlLimits.protocolVersion)
     }
 }

@@ -3,7 +3,7 @@
 //
 // Wire: frames of a length (2 bytes, big-endian, 1 ... 32,768) and so many bytes; a length of 0 is followed by one byte that
 // says what happened: 1 end (half-close), 2 reset, 3 closed (the end, and nothing more is wanted). From 16 on, it is a reset with a
-// cause: 16 plus its `resetCode`. Older versions take any unknown byte for a reset. A socket that ends in another way is a cut.
+// cause: 16 plus its `resetCode`. Any unknown byte is a reset. A socket that ends in another way is a cut.
 //
 // A channel can be taken out of its loop between any two bytes, and goes on in another process.
 

@@ -24,14 +24,9 @@ enum PathVerdict {
     case noEcho
 
     /// The verdict after a probe got no 101. Nil if the failure says nothing about the path.
-    init?(refusal: ConnectError, of test: PathTest = .halfClose) {
+    init?(refusal: ConnectError) {
         guard let status = refusal.status else { return nil }
         let mayPassLater = [408, 429, 500, 502, 503, 504].contains(status)
-        if test == .echo, !refusal.isForeign, !mayPassLater {
-            // A balancer has chosen an older node, which takes data connections without this probe.
-            self = .clear
-            return
-        }
         // The original Piko takes the probe for a client of an endpoint without agents.
         guard !mayPassLater || refusal.description.hasSuffix("no available upstreams") else { return nil }
         self = .refused
@@ -118,7 +113,7 @@ final class PathCheck: ChannelDelegate {
         switch result {
         case .failure(let error):
             failure = error
-            finish(PathVerdict(refusal: error, of: test))
+            finish(PathVerdict(refusal: error))
         case .success(let connection):
             channel = connection.socket
             if connection.upgraded.wasRewritten { return finish(.httpProxy) }

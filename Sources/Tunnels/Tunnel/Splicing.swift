@@ -29,7 +29,7 @@ package enum Splicing {
         case .zeroCopy: "zero_copy takes streams out of TLS, if their public port does not terminate TLS and has no access list"
         case .session: "the mux transport frames every byte"
         case .encrypted: "the tunnel's TLS encrypts every byte"
-        case .unsupported: "a proxy in front of the server terminates TLS, or the server is older than 0.5.0"
+        case .unsupported: "a proxy in front of the server terminates TLS, or the server does not offer it"
         case .addressList: "the endpoint or its tenant has an access list"
         }
     }

@@ -52,7 +52,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private(set) var isSilent = false
     /// Whether a stream has come, over the session or beside it.
     private(set) var wasUsed = false
-    /// Both are nil if the server is older than 0.6.0.
+    /// Both are nil if the server states neither.
     private(set) var name: SessionName?
     private(set) var calls: SessionLine?
 

@@ -16,7 +16,7 @@ public enum RunCount {
     /// The field line that states a count of at least 1.
     public static func field(_ runs: Int) -> [UInt8] { Array("Connection: piko-runs-\(runs > 1 ? 2 : 1)\r\n".utf8) }
 
-    /// The count after the next hop has returned a request that its service dropped. Version 0.1.0 states none, and tries twice.
+    /// The count after the next hop has returned a request that its service dropped. An agent that states none tries twice.
     public static func afterDrop(_ runs: Int, _ response: borrowing Head, _ bytes: Span<UInt8>) -> Int {
         let count = stated(response, bytes)
         return Swift.max(runs + 1, count > 0 ? count : 2)

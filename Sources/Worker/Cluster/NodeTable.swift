@@ -39,7 +39,7 @@ final class PeerNode {
     let streamLinks = StreamLinks<OutgoingLink>()
     /// By dial: the streams that wait for a link of their owner.
     fileprivate var streamDials: [UInt64: (share: LinkShare, waiting: WaitingRequests)] = [:]
-    /// Whether its last connection did not become a link, because it runs an older version.
+    /// Whether its last connection did not become a link, as behind a proxy that drops ALPN.
     fileprivate var refusesLinks = false
     /// Its path has failed for some worker. It is probed in the background, so that no visitor waits to find out whether the path is back.
     fileprivate var needsProbe = false
@@ -420,7 +420,7 @@ final class NodeTable {
         channel.limitUnsent()
         channel.setKeepAlive(idle: .seconds(10), interval: .seconds(5), count: 3, userTimeout: .zero)
         guard let secure = channel as? TLSChannel else { return connected(request, channel) }
-        // Without the key, connections to an older node resume their sessions.
+        // Without the key, connections to a node without links resume their sessions.
         tls.offerLink(on: secure, withKey: !node.refusesLinks)
         handshakes[request] = secure
         NodeHandshake.watch(secure) { [unowned self] failure in

@@ -5,7 +5,7 @@ import PikoMemory
 import PikoText
 import PikoWire
 
-/// Travels between nodes as the value of `x-piko-forward`, which older versions ignore and remove.
+/// Travels between nodes as the value of `x-piko-forward`.
 struct OwnerMark: Equatable {
     private let number: UInt64
 

@@ -12,8 +12,7 @@ enum MovedTunnel {
     /// What comes before the token's digests, where a quota's subject could be, which is never so low.
     private static let tokenMark: UInt64 = 1
 
-    /// `withToken`: whoever gets it knows what a token's digests are. `withOffer`: it also knows claims, which follow the digests.
-    static func description(of tunnel: Tunnel, state: Span<UInt8>, withToken: Bool, withOffer: Bool) -> ByteBuffer {
+    static func description(of tunnel: Tunnel, state: Span<UInt8>) -> ByteBuffer {
         var writer = StateWriter()
         // One byte more where streams have preambles: whoever does not know of them can't go on with the session.
         let agent = (tunnel.agent ?? []) + (tunnel.hasPreambles ? [1] : [])
@@ -23,8 +22,8 @@ enum MovedTunnel {
         writer.write(Array(tunnel.origin.address.utf8).span)
         writer.write(Array(tunnel.origin.program.utf8).span)
         let token = tunnel.token
-        let offer = tunnel.offer.flatMap { withOffer && $0.isTracked ? $0 : nil }
-        let writesToken = withToken && !token.marks.isEmpty || offer != nil
+        let offer = tunnel.offer.flatMap { $0.isTracked ? $0 : nil }
+        let writesToken = !token.marks.isEmpty || offer != nil
         if let expiry = tunnel.expiry ?? (tunnel.quotas.isEmpty && !writesToken ? nil : .max) { writer.write(expiry) }
         for quota in tunnel.quotas { writer.write(quota) }
         if writesToken {

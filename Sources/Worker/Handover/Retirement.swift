@@ -136,9 +136,7 @@ final class Retirement {
     ) {
         // While the session left its loop, the sibling may have been told that nothing comes any more.
         let target = siblings.isLinked(sibling) ? sibling : succession.next()
-        let description = MovedTunnel.description(
-            of: tunnel, state: state.span, withToken: target.map(siblings.knowsTokens) ?? true,
-            withOffer: target.map(siblings.knowsOffers) ?? true)
+        let description = MovedTunnel.description(of: tunnel, state: state.span)
         guard let target else {
             tunnels.adopt(number, from: worker, endpoint: tunnel.endpoint.name, descriptor, description: description.span, bridges: bridges)
             taken(number)

@@ -57,20 +57,6 @@ final class SiblingTable {
     /// Whether the sibling's process is known to have ended.
     func hasEnded(_ sibling: UInt32) -> Bool { links[sibling]?.hasEnded ?? true }
 
-    /// Whether the sibling can be told what a tunnel's agent has announced and claimed.
-    func knowsOffers(_ sibling: UInt32) -> Bool { links[sibling]?.features.contains(ControlFeatures(field: .offers)) ?? false }
-
-    /// Whether the sibling can be told of tokens' digests.
-    func knowsTokens(_ sibling: UInt32) -> Bool { links[sibling]?.knowsTokens ?? false }
-
-    /// Whether the sibling takes clients of `proxy.ports`. Workers of released builds don't, and they announce no features.
-    func knowsTCPPorts(_ sibling: UInt32) -> Bool { links[sibling]?.features.isEmpty == false }
-
-    /// Whether TLS clients can be sent there before their handshake.
-    func takesHellos(_ sibling: UInt32) -> Bool {
-        isLinked(sibling) && links[sibling]?.features.contains(ControlFeatures(field: .steered)) == true
-    }
-
     /// The living siblings of the newest generation above this one.
     func successors(of generation: UInt32) -> [UInt32] {
         var newest = generation
@@ -126,12 +112,10 @@ final class SiblingTable {
     }
 
     /// False if the loop could not take the socket.
-    func add(
-        _ sibling: UInt32, generation: UInt32, protocolVersion: UInt32, features: ControlFeatures, _ descriptor: consuming OwnedDescriptor
-    ) -> Bool {
+    func add(_ sibling: UInt32, generation: UInt32, features: ControlFeatures, _ descriptor: consuming OwnedDescriptor) -> Bool {
         remove(sibling)
         do {
-            links[sibling] = try SiblingLink(self, sibling: sibling, generation: generation, protocolVersion: protocolVersion, descriptor)
+            links[sibling] = try SiblingLink(self, sibling: sibling, generation: generation, descriptor)
             links[sibling]?.features = features
             routes.workerCount = links.count + 1
             return true
@@ -194,7 +178,6 @@ final class SiblingTable {
         _ descriptor: consuming OwnedDescriptor, to sibling: UInt32, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenMarks
     ) {
         guard let link = links[sibling] else { return }
-        let token = link.knowsTokens ? token : TokenMarks()
         encode(.moveData(endpoint: endpoint, agent: agent, isUsed: isUsed, token: token), for: link)
         if send(link, [descriptor.take()]) { telemetry.dataConnectionMoved() }
     }
@@ -225,25 +208,24 @@ final class SiblingTable {
         for sibling in links.keys { tell(sibling, .agentLeft(endpoint: endpoint, agent: agent)) }
     }
 
-    /// Tells every sibling that understands notices.
+    /// Tells every sibling.
     func tellAll(_ notice: AgentNotice) { tellAll(.agentNotice, notice.text, endpoint: notice.endpoint) }
 
     func tellPathFailed(to node: String) { tellAll(.failedPath, node, endpoint: "-") }
 
-    /// Skips the siblings that don't know the field.
     private func tellAll(_ field: ControlField, _ text: String, endpoint: String) {
         var fields = ControlFields()
         fields.set(field, bytes: Array(text.utf8), mustUnderstand: true)
         let nobody = [UInt8](repeating: 0, count: ControlLimits.agentBytes)
-        for link in links.values where !link.isParted && link.features.contains(ControlFeatures(field: field)) {
+        for link in links.values where !link.isParted {
             encode(.agentLeft(endpoint: endpoint, agent: nobody), fields: fields, for: link)
             sendScratch(link)
         }
     }
 
-    /// A channel of the link to the sibling, which is made on first use. Nil if the sibling knows no links, or the link is full.
+    /// A channel of the link to the sibling, which is made on first use. Nil if the sibling is gone, or the link is full.
     func takeRelay(to sibling: UInt32, forStream: Bool) -> HTTPUpstream? {
-        guard let link = links[sibling], !link.isParted, link.features.contains(ControlFeatures(field: .link)) else { return nil }
+        guard let link = links[sibling], !link.isParted else { return nil }
         if link.relays.isEmpty { openLink(link, to: sibling) }
         return link.relays.take(forStream: forStream)
     }
@@ -291,7 +273,6 @@ private final class SiblingLink: MessageDelegate {
     private unowned let table: SiblingTable
     private let sibling: UInt32
     let generation: UInt32
-    let knowsTokens: Bool
     /// The tagged fields that the sibling understands.
     var features: ControlFeatures = []
     /// It is sent nothing more.
@@ -302,13 +283,10 @@ private final class SiblingLink: MessageDelegate {
     /// Bridges of sessions on their way here, by the number of the handover.
     private var bridges: [UInt64: [Int32]] = [:]
 
-    init(
-        _ table: SiblingTable, sibling: UInt32, generation: UInt32, protocolVersion: UInt32, _ descriptor: consuming OwnedDescriptor
-    ) throws(SystemError) {
+    init(_ table: SiblingTable, sibling: UInt32, generation: UInt32, _ descriptor: consuming OwnedDescriptor) throws(SystemError) {
         self.table = table
         self.sibling = sibling
         self.generation = generation
-        knowsTokens = protocolVersion >= ControlLimits.settingsVersion
         socket = try MessageSocket(table.loop, adopting: descriptor)
         output = MessageBacklog(socket)
         relays = RelayLinks(table.loop, sibling: sibling, telemetry: table.telemetry, receiver: table.receiver)

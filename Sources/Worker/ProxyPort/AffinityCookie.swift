@@ -1,5 +1,5 @@
 // The cookie that ties a client to an agent: `piko-agent-ENDPOINT=SESSION-LISTENER`, all in hexadecimal. Endpoints that share a host each
-// have their own. Version 0.1.0 set `piko-agent=SESSION`, which is still read.
+// have their own.
 
 import PikoBase
 import PikoConfig
@@ -26,7 +26,7 @@ enum AffinityCookie {
         case .address: return client.clientAddress.ip.map { .client(AgentRegion.key($0.bytes.span)) } ?? .none
         case .cookie:
             guard let endpoint = client.request.target.endpoint, client.head.contains(.cookie) else { return .none }
-            return client.withHeadBytes { read(name(endpoint), client.head, $0) ?? read(prefix, client.head, $0) ?? .none }
+            return client.withHeadBytes { read(name(endpoint), client.head, $0) ?? .none }
         }
     }
 

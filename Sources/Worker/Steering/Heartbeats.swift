@@ -4,7 +4,7 @@ import PikoBase
 import PikoMemory
 import PikoTelemetry
 
-/// The heartbeats of this node's workers. Those of 0.3.0 and earlier have none.
+/// The heartbeats of this node's workers.
 struct Heartbeats {
     private let own: CounterSlab
     private let workers: [CounterSlab]

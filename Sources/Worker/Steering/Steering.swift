@@ -31,12 +31,12 @@ final class Steering {
     func destination(of arrival: Arrival, name: String?, socket: Int32) -> (sibling: UInt32, step: SteeringStep)? {
         guard port.routes.workerCount > 1, let name, !arrival.isVouchedFor, !port.admission.isDraining else { return nil }
         if let (step, sender) = arrival.steered {
-            guard step == .offered, !hasRoom(for: name, socket: socket), port.siblings.takesHellos(sender) else { return nil }
+            guard step == .offered, !hasRoom(for: name, socket: socket), port.siblings.isLinked(sender) else { return nil }
             port.telemetry.count(RelayCounter.notSteered)
             return (sender, .returned)
         }
         guard let endpoint = ServerNames(port).likelyEndpoint(of: name), let sibling = port.agents.onlyWorker(of: endpoint),
-            port.siblings.takesHellos(sibling), port.routes.known(endpoint)?.isServedHere != true
+            port.siblings.isLinked(sibling), port.routes.known(endpoint)?.isServedHere != true
         else { return nil }
         let now = port.context.loop.now
         // A client that goes to a frozen worker is lost with it.

@@ -80,7 +80,7 @@ final class RetiredTunnels {
         let new = tunnel.token.marks
         guard !tunnel.lacksKey, new.subject == old.subject else { return false }
         if tunnel.belongs(to: listener) { return true }
-        // An agent of 0.6.0 gets a new listener ID with a reload or upgrade. Then only the token tells that it is the same agent.
+        // An agent may get a new listener ID with a reload or upgrade. Then only the token tells that it is the same agent.
         // A subject alone would let a new token rescue a leaked one.
         return old.id != 0 && new == old
     }

@@ -211,7 +211,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         // The next worker admits the client again.
         request.giveBack(port, withRate: true)
         router.close()
-        if port.siblings.isLinked(sibling), port.siblings.knowsTCPPorts(sibling) {
+        if port.siblings.isLinked(sibling) {
             port.siblings.move(descriptor, to: sibling, listener: .tcp, client: origin.peer, moves: origin.moves + 1, input: bytes.span)
         } else {
             var input = ByteBuffer()

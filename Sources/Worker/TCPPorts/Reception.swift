@@ -219,7 +219,7 @@ final class Reception {
         entrances.detach(stream, input: input) { [port] (descriptor: consuming OwnedDescriptor?, input: consuming ByteBuffer) in
             defer { port.connections.notServed(.proxy) }
             guard let descriptor else { return }
-            if port.siblings.takesHellos(sibling) {
+            if port.siblings.isLinked(sibling) {
                 let hello = [UInt8](copying: input.span)
                 port.siblings.move(descriptor, to: sibling, listener: .proxy, client: arrival.peer, moves: 0, input: hello.span, step: step)
             } else {

@@ -1,4 +1,4 @@
-// Asks the supervisor which endpoints are online (Supervisor/Routes/OnlineSearch.swift). Older supervisors refuse, and the list is then
+// Asks the supervisor which endpoints are online (Supervisor/Routes/OnlineSearch.swift). If it does not answer, the list is
 // incomplete.
 
 import PikoBase

@@ -31,9 +31,7 @@ struct CertificateFeed {
 
     /// Sends to all workers, or to one.
     func send(_ items: [Item], to only: WorkerProcess? = nil) {
-        let workers = (only.map { [$0] } ?? processes.workers).filter {
-            $0.link.hasGreeted && $0.link.features.contains(ControlFeatures(field: .certificates))
-        }
+        let workers = (only.map { [$0] } ?? processes.workers).filter(\.link.hasGreeted)
         var rest = items[...]
         while !rest.isEmpty, !workers.isEmpty {
             var size = 0

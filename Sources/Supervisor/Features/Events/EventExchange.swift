@@ -14,7 +14,7 @@ import PikoText
 final class EventExchange {
     enum News: UInt8 {
         case condition = 0x63
-        /// A sample about a dead service that has agents at other nodes too. Version 0.6.0 would take it for the word of all agents.
+        /// A sample about a dead service that has agents at other nodes too.
         case partlyDown = 0x64
         case event = 0x65
         case agentEnd = 0x67
@@ -92,12 +92,9 @@ final class EventExchange {
         return hasSettled
     }
 
-    /// The live nodes that keep events, also those that no call reaches.
-    var capableNodes: [String] { parts.records.roster.live.filter { $0.member.supports(.events) }.map(\.id) }
-
     /// `anew`: this node has stood still, so the others may have gone on without it.
     func choose(anew: Bool = false) {
-        let current = Set(capableNodes).intersection(parts.records.peers)
+        let current = Set(parts.records.peers)
         let first = min(current.min() ?? parts.records.nodeID, parts.records.nodeID)
         let hasChanged = exchange(&recorder, with: first) != first || anew
         let joined = current.subtracting(peers.keys)

@@ -337,7 +337,7 @@ final class EventFeature: NodeFeature, OperationSource {
             history.review(at: now, absentNodes: absentNodes)
             // Nodes without a cluster key each record for themselves. Only the first of them speaks for all.
             let own = registry.nodeID
-            let isFirst = peers.capableNodes.allSatisfy { own < $0 }
+            let isFirst = parts.records.roster.isFirst(own)
             if lifecycle.setup.config.events.isEnabled { outbox.review(at: now) { isFirst || $0 == own } } else { outbox.discard(at: now) }
         }
         share()

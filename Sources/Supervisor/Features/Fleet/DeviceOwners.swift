@@ -41,7 +41,7 @@ final class DeviceOwners {
 
     private func fixedID(of tenant: TenantConfig) -> String? { tenant.source == .file ? nil : records.map.id(of: tenant) }
 
-    /// Nil for facts from version 0.4.0, which have no ID.
+    /// Nil for stored facts without an ID.
     func hasEnded(_ facts: JSONValue?) -> Bool? {
         guard let facts, let id = facts[Self.fact]?.string else { return nil }
         guard id.isEmpty || id.hasPrefix(RecordMap.fileIDPrefix) else { return records[RecordKey(.tenant, id)]?.isEnded == true }

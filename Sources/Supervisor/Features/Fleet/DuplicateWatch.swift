@@ -12,7 +12,6 @@ final class DuplicateWatch {
     private let parts: NodeParts
     private let inventory: InventoryStore
     private let registry: Registry
-    private let oldNodes: OldNodes
     private let counters: Counters
     private let cluster: () -> Cluster?
     private var detector = DuplicateDetector()
@@ -23,13 +22,12 @@ final class DuplicateWatch {
     private static let hint = "empty the agent's state_dir on one of them, and in the image"
 
     init(
-        _ parts: NodeParts, _ inventory: InventoryStore, registry: Registry, oldNodes: OldNodes, counters: Counters,
+        _ parts: NodeParts, _ inventory: InventoryStore, registry: Registry, counters: Counters,
         cluster: @escaping () -> Cluster?
     ) {
         self.parts = parts
         self.inventory = inventory
         self.registry = registry
-        self.oldNodes = oldNodes
         self.counters = counters
         self.cluster = cluster
         inventory.instancesChanged = { [unowned self] in check($0) }
@@ -37,7 +35,7 @@ final class DuplicateWatch {
 
     func start() { tickSoon() }
 
-    /// An older program would never withdraw the notes. A newer one checks every device again.
+    /// The next program checks every device again.
     func stop() {
         timer.cancel()
         for case .device(let note) in cluster()?.ownNotes ?? [] { cluster()?.publish(.device(note), isPresent: false) }
@@ -71,8 +69,7 @@ final class DuplicateWatch {
     private func tickSoon() { if inventory.isRunning, !timer.isScheduled { timer.schedule(after: .seconds(1)) } }
 
     private func tick() {
-        // Nodes before 0.3.0 would count the notes as endpoints.
-        let former = exchange(&peers, with: oldNodes.names.isEmpty ? cluster()?.activeNodes ?? [] : [])
+        let former = exchange(&peers, with: cluster()?.activeNodes ?? [])
         // A node that was out of reach has missed the notes.
         if !Set(peers).isSubset(of: former) { for device in inventory.runningDevices { detector.check(device, isSuspect: false) } }
         let actions = detector.tick(now: parts.loop.now, peers: peers) { device in

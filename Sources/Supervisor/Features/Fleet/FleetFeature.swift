@@ -34,7 +34,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private static let instancesPerOrderMax = 4
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, table: OwnerTable, counters: Counters,
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, counters: Counters,
         tokens: TokenList, cluster: @escaping () -> Cluster?
     ) {
         log = parts.log
@@ -44,7 +44,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         enrolment = EnrolmentOperation(lifecycle: lifecycle, owners: owners, tokens: tokens)
         inventory = InventoryStore(parts, owners: owners, counters: counters)
         devices = DeviceOperations(parts, inventory, cluster: cluster)
-        duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
+        duplicates = DuplicateWatch(parts, inventory, registry: registry, counters: counters, cluster: cluster)
         records = parts.records
         shared = DeviceRecords(parts, inventory)
         removed = RemovedDevices(parts, inventory)

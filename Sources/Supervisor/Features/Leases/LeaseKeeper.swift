@@ -28,7 +28,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
 
     let store: LeaseStore
     private let restored: RestoredLeases
-    private let oldNodes: OldNodes
     private let owners: OwnerTable
     private(set) var facts = AgentFacts()
     private let loop: Loop
@@ -53,8 +52,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     /// Ends agents at this node, with the streams that they carry.
     var disconnect: (DisconnectOrder) -> Void = { _ in }
     var hasEndedTenant: (Lease) -> Bool = { _ in false }
-    /// Released nodes would count the notes of ordinary TCP endpoints as endpoints.
-    private var withholdsTCP = false
     private lazy var flusher = CallbackTimer(loop) { [unowned self] in flush() }
     private lazy var fader = CallbackTimer(loop) { [unowned self] in fade() }
     private lazy var ticker = CallbackTimer(loop) { [unowned self] in tick() }
@@ -64,7 +61,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private static let formerSelf = ""
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, owners: OwnerTable, counters: Counters,
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, owners: OwnerTable, counters: Counters,
         cluster: @escaping () -> Cluster?
     ) {
         loop = parts.loop
@@ -75,7 +72,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         self.cluster = cluster
         store = LeaseStore(in: parts.state, cluster: cluster)
         restored = RestoredLeases(parts, store: store)
-        self.oldNodes = oldNodes
         self.owners = owners
         owners.usersChanged = { [unowned self] in usersChanged($0) }
         store.changed = { [unowned self] change in
@@ -156,7 +152,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         }
         changedNames.formUnion(store.book.records.keys)
         hasLosses = !store.book.records.isEmpty
-        membersChanged()
         flush()
     }
 
@@ -200,7 +195,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         }
     }
 
-    /// Also frees the leases that lack the tenant's mark, such as those from version 0.4.0. Its successor has no agent here yet.
+    /// Also frees stored leases that lack the tenant's mark. Its successor has no agent here yet.
     func tenantEnded(_ tenant: String, succeeded: UInt64?) {
         release { lease in
             lease.tenant == tenant && (lease.granted / 1_000 < succeeded ?? .max || facts.local[.use(lease.name)] != nil)
@@ -267,7 +262,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         let others = cluster()?.known.values.filter { $0.status != .left } ?? []
         if config.stateFolder.isEmpty { return .noStateFolder }
         if !hasKey, !others.isEmpty || !config.cluster.join.isEmpty { return .noClusterKey }
-        if !oldNodes.names.isEmpty { return .oldNode }
         if cluster()?.join.holdsReadiness != false || restored.isUndecided { return .joining }
         if others.contains(where: { $0.status == .active && $0.version.isEmpty }) { return .joining }
         if lifecycle.isFrozen { return .upgrading }
@@ -481,15 +475,10 @@ final class LeaseKeeper: NodeFeature, OperationSource {
 
     // MARK: Other nodes
 
-    private func publish(_ fact: AgentFact) {
-        var isPresent = facts.local[fact] != nil
-        if withholdsTCP, case .kind(_, .tcp) = fact { isPresent = false }
-        cluster()?.publish(.fact(fact), isPresent: isPresent)
-    }
+    private func publish(_ fact: AgentFact) { cluster()?.publish(.fact(fact), isPresent: facts.local[fact] != nil) }
 
     func clusterChanged(_ event: ClusterEvent) {
         switch event {
-        case .membersChanged: return membersChanged()
         case .nodeGone(let node): return forget(node: node)
         // Without a cluster key, a stranger could plant a lease that lasts for days.
         case .note(.lease(let lease), _, let isPresent):
@@ -499,7 +488,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             guard store.book[lease.name] == lease else { break }
             if UserLeases(owners: owners.book).hasEnded(lease) || hasEndedTenant(lease) { release { $0 == lease } }
         case .note(.fact(let fact), let node, let isPresent): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
-        case .note: return
+        case .note, .membersChanged: return
         }
         flushSoon()
     }
@@ -507,14 +496,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private func forget(node: String) {
         facts.forget(node: node, now: loop.now)
         flushSoon()
-    }
-
-    private func membersChanged() {
-        let members = cluster().map { Array($0.known.values) } ?? []
-        oldNodes.follow(members, isHarmful: hasLeases || OldNodes.hasRoutes(config), hasRules: RulesConfig.areUsed(by: config))
-        guard withholdsTCP == oldNodes.names.isEmpty else { return }
-        withholdsTCP.toggle()
-        for fact in facts.local.keys { publish(fact) }
     }
 
     // MARK: Workers' tables
@@ -550,7 +531,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         if hasLosses { takeAwayLosses() }
         // Right after an upgrade, the workers may not have repeated their offers yet.
         if !settler.isScheduled { for case .kind(let endpoint, .tls) in facts.changed { noteOtherAgents(of: endpoint) } }
-        if !changedNames.isEmpty, !oldNodes.names.isEmpty { membersChanged() }
         send(changedNames.map(update(of:)) + facts.changed.map(update(of:)), to: registry.processes.workers)
         (changedNames, facts.changed) = ([], [])
         if facts.isFading, !fader.isScheduled { fader.schedule(after: .seconds(1)) }

@@ -37,7 +37,7 @@ final class PortLender: NodeFeature {
         (self.parts, self.lifecycle, self.registry, self.counters, self.claimant) = (parts, lifecycle, registry, counters, claimant)
     }
 
-    private var workers: [WorkerProcess] { registry.processes.workers.filter { $0.link.features.contains(ControlFeatures(field: .udp)) } }
+    private var workers: [WorkerProcess] { registry.processes.workers.filter(\.link.hasGreeted) }
 
     func start() {
         for socket in parts.ports.udpSockets {

@@ -52,16 +52,12 @@ final class TenantKeyChange: NodeFeature {
         }
 
         let records = parts.records
-        var changes = new.changes(since: old, naming: { _ in false }, yieldsToOlderNodes: !records.standing.formerVersions.isEmpty)
+        var changes = new.changes(since: old, naming: { _ in false })
         changes.append(.set(RecordKey(.tenantKeyChange, old.id), [1], expires: StateFolder.now + Self.recordSeconds))
         // A full disk must not keep a thief in.
         records.write(changes, isBestEffort: records.refusal == nil) { [self] outcome in
             store.whenApplied { [self] in
                 closeConnections()
-                // Older nodes ignore the record. They have confirmed the new secrets by now.
-                if outcome.refusal == nil, !records.roster.nodes(without: .tokenList).isEmpty {
-                    disconnects.publish(Self.order(for: old.name))
-                }
                 call.reply(answer, after: outcome)
             }
         }

@@ -169,7 +169,7 @@ final class TokenList: NodeFeature, OperationSource {
         [
             Operation(
                 "listTokens", .get("tenants/{name}/tokens"), parameters: ListQuery.parameters(ListedToken.State.self),
-                "List a tenant's tokens. Self-signed tokens, those from before 0.7.0, and those beyond the list's limits are missing.",
+                "List a tenant's tokens. Only those that a node has recorded are listed, so self-signed ones are missing.",
                 run: list)
         ]
     }
@@ -187,7 +187,7 @@ final class TokenList: NodeFeature, OperationSource {
 
     /// All nodes have the same list, so only one of them warns.
     var problems: [Problem] {
-        if records.roster.live.contains(where: { $0.id < records.nodeID && $0.member.supports(.tokenList) }) { return [] }
+        if !records.roster.isFirst(records.nodeID) { return [] }
         let now = UnixTime.now
         if let lastReview, (Duration.zero ..< .seconds(60)).contains(now - lastReview.time) { return lastReview.problems }
         let due = tenantNames { $0.isExpiring(at: now) }.flatMap { TokenReminder.due(among: Array(tokens(of: $0).values)) }

@@ -22,8 +22,6 @@ final class ProofChecker {
     private unowned let port: ProxyPort
     private let supervisor: SupervisorLink
     private var open: [UInt64: Question] = [:]
-    /// Used under a supervisor of 0.3.0, which has no ledger.
-    private var ledger = ProofLedger(now: SystemClock.now)
     private var warning = WarningLimit()
 
     private static let nodePrefix = "/_piko/v1/proof/"
@@ -38,9 +36,8 @@ final class ProofChecker {
     /// For a nonce that is made now.
     var origin: NonceOrigin { NonceOrigin(node: port.hopProof.nodeID, time: SystemClock.now) }
 
-    /// Calls `done` once, with true if this is the proof's first use. A nonce of 0.3.0 has no origin, and is spent at this node.
-    func spend(_ digest: UInt64, from origin: NonceOrigin?, done: @escaping (Bool) -> Void) {
-        let origin = origin ?? self.origin
+    /// Calls `done` once, with true if this is the proof's first use.
+    func spend(_ digest: UInt64, from origin: NonceOrigin, done: @escaping (Bool) -> Void) {
         guard open.count < Self.openMax else {
             warn(origin.node, "too many proofs wait for their check")
             return done(false)
@@ -68,10 +65,7 @@ final class ProofChecker {
     }
 
     /// The supervisor has answered.
-    func answered(_ request: UInt64, _ verdict: ProofVerdict) {
-        guard let mark = open[request]?.mark else { return }
-        finish(request, verdict == .noLedger ? ledger.spend(mark, now: SystemClock.now) : verdict == .firstUse)
-    }
+    func answered(_ request: UInt64, _ verdict: ProofVerdict) { finish(request, verdict == .firstUse) }
 
     private func finish(_ request: UInt64, _ isFirstUse: Bool) {
         guard let question = open.removeValue(forKey: request) else { return }

@@ -34,7 +34,7 @@ final class LeaseTable {
     func endpoint(ofPort port: UInt16) -> String? { current.ports[.port(port)] }
     func endpoint(ofUDPPort port: UInt16) -> String? { current.ports[.udpPort(port)] }
 
-    /// Only `tcp`, `tls` and `udp` are recorded. Nil for HTTP, and if no agent has said, as with released and original agents.
+    /// Only `tcp`, `tls` and `udp` are recorded. Nil for HTTP, and if no agent has said, as with the original's agents.
     func kind(of endpoint: String) -> EndpointKind? { current.kinds.isEmpty ? nil : current.kinds[endpoint] }
 
     /// The hosts and ports of these endpoints. Reads the whole table.

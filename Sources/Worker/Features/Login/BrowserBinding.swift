@@ -1,7 +1,7 @@
 // Binds a login to the browser that began it, with a random secret in a cookie.
 //
 // Tabs that start together each get a secret, so each secret has a cookie name of its own. Later logins reuse a secret, which keeps the
-// cookies few. Nodes of 0.3.0 know only the bare name, so that cookie is set too.
+// cookies few. The cookie with the bare name lets the next login reuse the secret.
 
 import PikoCrypto
 

@@ -1,6 +1,6 @@
 // Keeps a visitor's token in `Authorization` from a service that could open other owners' endpoints with it (docs/tokens.md).
 //
-// Each worker that passes a request on decides for itself, because the one before or after it may have an older version. It judges the
+// Each worker that passes a request on decides for itself, because the one before or after it may have other rules. It judges the
 // token and not how the request was admitted, so the rule also holds at public endpoints and for the questions of forward auth.
 
 import PikoMemory

@@ -12,7 +12,7 @@ final class Visitor {
     let groups: [String]
     /// The field lines that tell the service.
     let lines: [UInt8]
-    /// The `mark` and `terms` of the provider at the login. Sessions of version 0.4.0 have no terms.
+    /// The `mark` and `terms` of the provider at the login. A browser's stored session may have no terms.
     fileprivate(set) var login: (provider: String, terms: String?, began: UInt64)?
 
     init(subject: String, email: String, domain: String, groups: [String] = []) {
@@ -59,7 +59,7 @@ final class Session {
     private var verdicts: [(policy: EndpointPolicy, isAdmitted: Bool)] = []
 
     private static let verdictsMax = 8
-    /// Version 0.4.0 takes the field with this prefix for a group, which no rule can name.
+    /// No rule can name a group with this prefix.
     private static let termsPrefix = "\0"
 
     init(provider: String, terms: String?, host: [UInt8], endpoint: [UInt8], began: UInt64, groupsDigest: String, visitor: Visitor) {

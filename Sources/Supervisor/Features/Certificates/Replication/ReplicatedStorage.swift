@@ -1,6 +1,6 @@
 // The storage of a node without `acme.storage`: the cluster's records, with a copy in the default folder.
 //
-// The folder's files are imported, also those of version 0.3.0. It keeps the certificates while the records refuse writes.
+// The folder's files are imported. It keeps the certificates while the records refuse writes.
 
 import PikoBase
 import PikoHelperJobs

@@ -2,6 +2,7 @@
 
 import PikoHelperJobs
 import PikoJSON
+internal import PikoMigrations
 
 /// A restart or another node continues from this record.
 struct CertificateRecord: Equatable {
@@ -126,8 +127,7 @@ extension CertificateRecord {
         for (name, path) in Self.times { self[keyPath: path] = json.time(name) }
         for (name, path) in Self.numbers { self[keyPath: path] = json.number(name) }
         for (name, path) in Self.texts { self[keyPath: path] = json.text(name) }
-        // Version 0.3.0 stored no cause.
-        if json["cause"] == nil, blockedUntil > failedAt { cause = .rateLimit }
+        if FormsOf0_3_0.isRateLimited(json, isBlocked: blockedUntil > failedAt) { cause = .rateLimit }
     }
 
     var json: JSONValue {
