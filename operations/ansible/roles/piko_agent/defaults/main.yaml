@@ -4,3 +4,4 @@ piko_agent_settings: {}
 piko_agent_token: null
 piko_agent_enrolment_token: null
 piko_agent_fleet: null
+piko_agent_update_keys: null

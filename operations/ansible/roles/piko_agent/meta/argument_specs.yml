@@ -32,3 +32,9 @@ argument_specs:
           - Its ID, for piko fleet stop-enrolment, is the device's inventory name, as in pump-1-example-com.
           - Beyond 24 characters, it is the first 15, a hyphen, and the first 8 digits of the name's SHA-1.
         type: str
+      piko_agent_update_keys:
+        description:
+          - The public keys that may sign updates for piko fleet update, as PEM text. They replace /etc/piko/update-keys.pem.
+          - An empty text permits no updates. Without this variable, the role leaves the file alone.
+          - An agent that has run since 0.11.0 restarts once, because it cannot take updates before that.
+        type: str

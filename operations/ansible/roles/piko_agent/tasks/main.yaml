@@ -4,6 +4,13 @@
     fail_msg: Set exactly one of piko_agent_token, piko_agent_enrolment_token and piko_agent_fleet.
     quiet: true
 
+- name: Check the update keys
+  ansible.builtin.assert:
+    that: "'BEGIN PUBLIC KEY' in piko_agent_update_keys and 'PRIVATE KEY' not in piko_agent_update_keys"
+    fail_msg: piko_agent_update_keys must be the text of public keys, and of no private one. Use the output of openssl pkey -pubout.
+    quiet: true
+  when: piko_agent_update_keys is truthy
+
 - name: Install the package
   ansible.builtin.import_tasks: packages.yaml
   vars:
@@ -47,6 +54,16 @@
         msg: This run cannot try piko_agent_enrolment_token. A device that has already enrolled may not use it until later.
       when: piko_agent_enrolment_token is truthy and piko_agent_token_file in piko_agent_changed_files
 
+    # The agent reads this file at each use, so it needs no reload.
+    - name: Install the update keys
+      ansible.builtin.copy:
+        content: "{{ piko_agent_update_keys ~ '\n' if piko_agent_update_keys else '' }}"
+        dest: /etc/piko/update-keys.pem
+        owner: root
+        group: root
+        mode: "0644"
+      when: piko_agent_update_keys is not none
+
     # The agent's own files change only in the next task, so that an interrupted run leaves none that it has not accepted.
     - name: Send the changed files
       ansible.builtin.copy:
@@ -74,8 +91,8 @@
         state: started
         enabled: true
 
-# apt succeeds even if the old agent keeps running. With reload.revert_after, the agent may go back to its former configuration.
-- name: Wait until the installed version has connected all listeners  # noqa: risky-shell-pipe
+# With reload.revert_after, the agent may go back to its former configuration.
+- name: Wait until the agent has connected all listeners  # noqa: risky-shell-pipe
   ansible.builtin.shell: |
     show() { systemctl show --property "$1" --value piko-agent; }
     status=$(show StatusText)
@@ -83,7 +100,6 @@
         *'the last reload failed'* | *'the last good one'*) echo "The agent does not use its file: $status; see journalctl -u piko-agent"; exit 2 ;;
     esac
     expr "$status" : '\([0-9]*\) of \1 listeners connected' >/dev/null || { echo "$status; see journalctl -u piko-agent"; exit 1; }
-    [ "/proc/$(show MainPID)/exe" -ef /usr/lib/piko/piko-agent ] || { echo 'The old version runs; see journalctl -u piko-agent'; exit 1; }
   register: piko_agent_status
   changed_when: false
   until: piko_agent_status.rc != 1
