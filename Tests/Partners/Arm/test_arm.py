@@ -3,7 +3,9 @@
 # ruff: noqa: F811
 
 import contextlib
+import hashlib
 import json
+import re
 import resource
 import shutil
 import subprocess
@@ -14,7 +16,7 @@ from arm_machine import HERE, THERE, Machine
 
 from peer.http1 import Connection, request, wait_until
 from peer.secure import SecureAddress, connect_flags
-from programs import BIN, SLOW, Program
+from programs import BIN, ROOT, SLOW, Program
 from support.domain import certificate, own_certificate, succeeds
 from support.poor_link import PAGE, Endless, Mirror, Talk, Threads, Web
 from support.udp import Client, Echo, own_network  # noqa: F401
@@ -149,6 +151,58 @@ def test_the_static_agent_in_an_armhf_system(stack, tmp_path):
     bench.machine.run("install piko-agent-*-linux-arm64 /usr/bin/piko-agent; cp piko-agent.service /etc/systemd/system")
     device = bench.start_agent(THERE, server=HERE)
     bench.start_server(HERE)
+    bench.carry(HERE, device)
+
+
+def serving(content):
+    class Ranges(Web):
+        def do_GET(self):
+            first, last = map(int, re.findall(r"\d+", self.headers["Range"]))
+            piece = content[first : last + 1]
+            self.send_response(206)
+            self.send_header("Content-Range", f"bytes {first}-{first + len(piece) - 1}/{len(content)}")
+            self.send_header("Content-Length", len(piece))
+            self.end_headers()
+            self.wfile.write(piece)
+
+    return Ranges
+
+
+def test_a_device_takes_a_signed_update(stack, tmp_path):
+    """The static agent runs under the packaged unit. Its update is the same program under a higher version's name."""
+    bench = Bench(stack, tmp_path)
+    machine, folder = bench.machine, bench.folder
+    program = next(folder.glob("piko-agent-*-linux-arm64")).read_bytes()
+    digest = hashlib.sha256(program).hexdigest()
+    port = stack.enter_context(Threads(HERE, serving(program))).server_address[1]
+    # A device that chose the wrong architecture would find a wrong digest.
+    lines = [f"piko-agent-update 1 http://{HERE}:{port}/", f"{'0' * 64}  piko-agent-99.0.0-linux-amd64", f"{digest}  piko-agent-99.0.0-linux-arm64"]
+    (folder / "update").write_text("\n".join(lines) + "\n")
+    for words in (
+        "genpkey -algorithm ed25519 -out update.key",
+        "pkey -in update.key -pubout -out update-keys.pem",
+        "pkeyutl -sign -rawin -inkey update.key -in update -out update.sig",
+    ):
+        subprocess.run(["openssl", *words.split()], cwd=folder, check=True)
+    shutil.copy(ROOT / "packaging/systemd/piko-agent.service", folder)
+    machine.run("useradd --system piko-agent; install piko-agent-*-linux-arm64 /usr/bin/piko-agent")
+    machine.run("install -m 644 piko-agent.service /etc/systemd/system; install -m 644 update-keys.pem /etc/piko")
+    device = bench.start_agent(THERE, server=HERE)
+    bench.start_server(HERE)
+    held = bench.carry(HERE, device)
+
+    def runs_the_update():
+        running = machine.run("readlink /proc/$(systemctl show --value -p MainPID piko-agent)/exe")
+        return running == f"/var/lib/piko-agent/update/{digest}/piko-agent"
+
+    succeeds("fleet", "update", folder / "update", "--device", device, "--trial", "5s", "--server.control-socket", folder / "server/s")
+    assert runs_the_update()
+    assert held.lives(DEADLINE)
+    bench.carry(HERE, device)
+    assert machine.run("systemctl show --value -p NRestarts piko-agent") == "0"
+    # Open streams would hold up the stop for the grace period.
+    machine.run("systemctl kill --signal KILL piko-agent; systemctl stop piko-agent; systemctl start piko-agent")
+    wait_until(runs_the_update, DEADLINE, "the kept program after a fresh start", every=3, slowest=3)
     bench.carry(HERE, device)
 
 
