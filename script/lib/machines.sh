@@ -9,15 +9,16 @@ fail() { printf 'FAIL  %s\n' "$*"; exit 1; }
 check() { if said=$("${@:2}" 2>&1); then ok "$1"; else printf '%s\n' "$said"; fail "$1"; fi; }
 # refused WHAT TEXT COMMAND…: the command must fail and print the text.
 refused() { if ! said=$("${@:3}" 2>&1) && [[ $said == *"$2"* ]]; then ok "$1"; else printf '%s\n' "$said"; fail "$1"; fi; }
-# eventually WHAT COMMAND…: the command must succeed within 60 s.
-eventually() {
-    local deadline=$((SECONDS + 60))
-    until said=$("${@:2}" 2>&1); do
-        [ "$SECONDS" -lt "$deadline" ] || { printf '%s\n' "$said"; fail "$1: not within 60 s"; }
+# within SECONDS WHAT COMMAND…: the command must succeed in that time.
+within() {
+    local deadline=$((SECONDS + $1))
+    until said=$("${@:3}" 2>&1); do
+        [ "$SECONDS" -lt "$deadline" ] || { printf '%s\n' "$said"; fail "$2: not within $1 s"; }
         sleep 0.2
     done
-    ok "$1"
+    ok "$2"
 }
+eventually() { within 60 "$@"; }
 
 [ "$(id -u)" = 0 ] || fail 'this check needs root'
 install_packages mmdebstrap debian-archive-keyring systemd-container iproute2 pebble curl
