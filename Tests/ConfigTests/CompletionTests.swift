@@ -28,7 +28,7 @@ import Testing
         ("server --proxy.access-log.disable dr", "drain"),
         ("server --proxy.access-log.disable=", "--proxy.access-log.disable=true --proxy.access-log.disable=false"),
         ("server drain --o", "--off"), ("server status cluster nodes --status ", "active draining unreachable left"),
-        ("server status workers --output ", "yaml json table csv original"), ("agent --config.path f ", "start http tcp tls udp check reload diagnose requests replay password"),
+        ("server status workers --output ", "yaml json table csv original"), ("agent --config.path f ", "start http tcp tls udp check reload upgrade stop diagnose requests replay password"),
         ("agent --config.path ", "a path"), ("agent -", "--help --version"), ("agent http e ", ""), ("agent http e 3000 ", ""),
         ("forward ", "start tcp udp check"), ("forward 3000 ", ""), ("forward 3000 t", ""), ("forward -- s", "start"), ("agent http -- --", ""),
         ("server --nothing-like-it=", ""), ("server --nothing-like-it che", "check"), ("server - ", ""), ("server che", "check"),
