@@ -11,6 +11,25 @@ bool ctls_sha256(const uint8_t *bytes, size_t length, uint8_t *digest) {
     return EVP_Digest(bytes, length, digest, NULL, EVP_sha256(), NULL) == 1;
 }
 
+ctls_digest *ctls_sha256_begin(void) {
+    EVP_MD_CTX *state = EVP_MD_CTX_new();
+    if (state != NULL && EVP_DigestInit_ex(state, EVP_sha256(), NULL) == 1) return state;
+    EVP_MD_CTX_free(state);
+    return NULL;
+}
+
+bool ctls_sha256_add(ctls_digest *state, const uint8_t *bytes, size_t length) {
+    return EVP_DigestUpdate(state, bytes, length) == 1;
+}
+
+bool ctls_sha256_finish(ctls_digest *state, uint8_t *digest) {
+    return EVP_DigestFinal_ex(state, digest, NULL) == 1;
+}
+
+void ctls_sha256_free(ctls_digest *state) {
+    EVP_MD_CTX_free(state);
+}
+
 bool ctls_hmac_sha256(const uint8_t *key, size_t key_length, const uint8_t *bytes, size_t length, uint8_t *mac) {
     unsigned int made = 0;
     if (key_length > INT_MAX) return false;

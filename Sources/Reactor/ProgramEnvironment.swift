@@ -217,10 +217,33 @@ public enum FileContents {
     }
 
     /// Makes a new name survive a loss of power. Some file systems can't sync a folder, so only a failing disk is an error.
-    private static func syncFolder(of path: String) throws(SystemError) {
+    package static func syncFolder(of path: String) throws(SystemError) {
         let folder = path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
         guard let directory = try? open(folder), fsync(directory.raw) != 0, case let code = errno else { return }
         if [EIO, ENOSPC, EDQUOT].contains(code) { throw SystemError(code: code, call: "write \(folder)") }
+    }
+
+    /// Makes a file executable for this user, and renames it. After a loss of power, the new name leads to all of it or to nothing.
+    package static func installProgram(_ draft: String, as path: String) throws(SystemError) {
+        let file = try open(draft)
+        if fchmod(file.raw, 0o700) != 0 || fsync(file.raw) != 0 { throw SystemError(code: errno, call: "write \(draft)") }
+        if unsafe rename(draft, path) != 0 { throw SystemError(code: errno, call: "rename \(draft)") }
+        try syncFolder(of: path)
+    }
+
+    /// Removes a file so that a loss of power can't bring it back. A missing one is no error.
+    package static func removeDurably(_ path: String) throws(SystemError) {
+        if unsafe unlink(path) == 0 { return try syncFolder(of: path) }
+        if errno != ENOENT { throw SystemError(code: errno, call: "remove \(path)") }
+    }
+
+    /// Throws if the folder's file system is mounted with noexec.
+    package static func checkPermitsPrograms(in folder: String) throws(SystemError) {
+        // ST_NOEXEC, which the C library declares only for GNU sources.
+        let noexec: UInt = 8
+        var facts = statvfs()
+        guard unsafe statvfs(folder, &facts) == 0, facts.f_flag & noexec != 0 else { return }
+        throw SystemError(code: EACCES, call: "\(folder) is mounted with noexec")
     }
 
     /// Renames a file, if it can.

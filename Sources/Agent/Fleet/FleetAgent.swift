@@ -4,6 +4,7 @@
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoFleet
 internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
@@ -35,6 +36,16 @@ final class FleetAgent: SessionKeeper {
         identity?.savedChanged = { [unowned self] in reportEverywhere() }
         identity?.renamed = { [unowned self] in control?.apply() ?? true }
         context.tunnels.keeper = self
+    }
+
+    /// Lets an enrolled device take updates.
+    func attachUpdater(_ invocation: Invocation, start: ProgramStart?, services: ServiceSettings, proxies: ProxyEnvironment) -> Updater? {
+        guard let identity, let surroundings = UpdateSurroundings(state: config.stateFolder, invocation, start: start, services: services)
+        else { return nil }
+        let updater = Updater(context, surroundings, identity, own: start?.stored?.digest, proxies: proxies)
+        updater.reportChanged = { [unowned self] in reportEverywhere() }
+        control?.attach(updater)
+        return updater
     }
 
     /// The configuration to serve: with the device's name filled in, and with the listeners that the server has sent.
@@ -90,7 +101,7 @@ final class FleetAgent: SessionKeeper {
             "call": .string("report"), "instance": .string(instance),
             "host": .string(MachineName.current), "labels": .object(labels),
             "allows": JSONValue(strings: config.allowed), "config": control.map { .string($0.servedDigest) }, "order": control?.result,
-            "unsaved": identity?.unsaved.isEmpty == false ? .bool(true) : nil,
+            "unsaved": identity?.unsaved.isEmpty == false ? .bool(true) : nil, "update": control?.updater?.report?.json,
         ])
     }
 

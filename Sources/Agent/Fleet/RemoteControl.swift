@@ -26,6 +26,7 @@ final class RemoteControl {
     /// Makes the agent serve `listeners(beside:)`. Returns false while it can't, as during an upgrade.
     var apply: () -> Bool = { false }
     var watches: () -> [ListenerWatch] = { [] }
+    private(set) var updater: Updater?
 
     private let context: ProgramContext
     private let identity: DeviceIdentity
@@ -36,7 +37,8 @@ final class RemoteControl {
     private var digest = ""
     private var onTrial: [ListenerConfig]?
     private var orderID = ""
-    private var isBusy = false
+    /// Whether listeners are on trial, or a diagnosis runs.
+    private(set) var isBusy = false
     private var timer: CallbackTimer?
 
     private static let file = "listeners.yaml"
@@ -94,14 +96,28 @@ final class RemoteControl {
     /// The server repeats an order until the device reports it, so one that comes at a busy time can be dropped.
     func take(_ order: JSONValue) {
         guard let id = order["id"]?.string, id.utf8.count <= 64, id != orderID, !isBusy else { return }
-        (orderID, isBusy) = (id, true)
-        let action = order["action"]?.string ?? ""
-        context.logger.info(.main, "order from the server") {
-            $0.field("action", String(action.prefix(32)))
-            $0.field("author", String((order["author"]?.string ?? "").prefix(400)))
+        let action = FleetOrder(json: order)?.action
+        switch (action, updater) {
+        case (.update(let update, let trial), let updater?): pass(.update(id: id, update, trial: Self.trial(trial)), order, to: updater)
+        case (.revert, let updater?): pass(.revert(id: id), order, to: updater)
+        default: if updater?.isBusy != true { carryOut(action, order, id: id) }
         }
-        switch FleetOrder(json: order)?.action {
-        case .apply(let file, _, let trial): if start(needing: "listeners") { begin(file, trial: .seconds(min(max(trial, 1), 600))) }
+    }
+
+    private static func trial(_ seconds: Int64) -> Duration { .seconds(min(max(seconds, 1), 600)) }
+
+    private func log(_ order: JSONValue) {
+        context.logger.info(.main, "order from the server") {
+            $0.field("action", String(order.text("action").prefix(32)))
+            $0.field("author", String(order.text("author").prefix(400)))
+        }
+    }
+
+    private func carryOut(_ action: FleetOrder.Action?, _ order: JSONValue, id: String) {
+        (orderID, isBusy) = (id, true)
+        log(order)
+        switch action {
+        case .apply(let file, _, let trial): if start(needing: "listeners") { begin(file, trial: Self.trial(trial)) }
         case .diagnose: if start(needing: "diagnose") { diagnose() }
         case .update, .revert, .forget, nil: finish(failure: "this agent does not know the order; update it")
         }
@@ -114,16 +130,19 @@ final class RemoteControl {
         return isAllowed
     }
 
-    private func report(_ state: String, _ detail: String) {
+    /// `isRefused`: the cause lies in this device, so a rollout can go on.
+    private func report(_ state: String, _ detail: String, isRefused: Bool = false) {
         let text = String(decoding: detail.utf8.prefix(4_000), as: UTF8.self)
-        result = JSONValue(fields: ["id": .string(orderID), "state": .string(state), "detail": .string(text)])
-        isBusy = state == "running"
+        result = JSONValue(fields: [
+            "id": .string(orderID), "state": .string(state), "detail": .string(text), "refused": isRefused ? .bool(true) : nil,
+        ])
+        if state != "running" { isBusy = false }
         changed()
     }
 
-    private func finish(failure: String) {
+    private func finish(failure: String, isRefused: Bool = false) {
         context.logger.warn(.main, "the order from the server failed") { $0.field("err", failure) }
-        report("failed", failure)
+        report("failed", failure, isRefused: isRefused)
     }
 
     /// Connects to each listener's service once. `done` gets what is wrong with each, or nil.
@@ -201,6 +220,33 @@ final class RemoteControl {
         onTrial = nil
         guard apply() else { return poll { [unowned self] in goBack(reason) } }
         finish(failure: "\(reason); the previous listeners are back")
+    }
+
+    // MARK: Updates
+
+    func attach(_ updater: Updater) {
+        self.updater = updater
+        updater.resultChanged = { [unowned self] in reportUpdate() }
+        // The mark may tell of a trial that has failed.
+        reportUpdate()
+    }
+
+    private func pass(_ event: UpdateMachine.Event, _ order: JSONValue, to updater: Updater) {
+        // Another order's result has displaced this one's.
+        if order.text("id") == updater.result?.id { return reportUpdate() }
+        guard updater.takesOrders else { return }
+        log(order)
+        updater.send(event)
+    }
+
+    private func reportUpdate() {
+        guard let update = updater?.result, !isBusy else { return }
+        orderID = update.id
+        switch update.state {
+        case .running(let detail): report("running", detail)
+        case .done: report("done", "")
+        case .failed(let failure): finish(failure: failure.reason, isRefused: failure.isOwn)
+        }
     }
 
     // MARK: Diagnose

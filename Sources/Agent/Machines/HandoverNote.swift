@@ -56,6 +56,8 @@ enum HandoverMessage: Equatable {
     case call(listener: UInt64, String)
     /// From the new process: the cluster has given up this node.
     case nodeGone(UInt64)
+    /// From a new process that an update has started: it has been kept, or has handed over itself.
+    case trialOver
 
     /// A reason that is longer is cut.
     static let reasonCharactersMax = 1_000
@@ -69,6 +71,7 @@ enum HandoverMessage: Equatable {
         case .giveUp: "give-up"
         case .call(let listener, let call): "call \(listener) \(call)"
         case .nodeGone(let node): "node-gone \(node)"
+        case .trialOver: "trial-over"
         }
     }
 
@@ -80,6 +83,7 @@ enum HandoverMessage: Equatable {
         case "failed": self = .failed(words.count > 1 ? words[1] : "")
         case "take-over": self = .takeOver
         case "give-up": self = .giveUp
+        case "trial-over": self = .trialOver
         case "call":
             let parts = text.split(separator: " ", maxSplits: 2).map(String.init)
             guard parts.count == 3, let listener = UInt64(parts[1]) else { return nil }

@@ -10,7 +10,7 @@ internal import PikoText
 internal import PikoTunnels
 
 /// A running agent.
-final class AgentProgram {
+final class AgentProgram: UpdateHost {
     private let context: ProgramContext
     private let source: ConfigurationSource
     private let environment: ProxyEnvironment
@@ -24,6 +24,7 @@ final class AgentProgram {
     private let control: ControlSocket
     private let listeners: ListenerSet
     private let fleet: FleetAgent
+    private let updater: Updater?
     /// The configuration with the device's name and the listeners from the server.
     private var config: AgentConfig
     private var credentials: AgentCredentials
@@ -70,7 +71,12 @@ final class AgentProgram {
         self.inheritance = inheritance
         serviceSettings = settings
         let credentials: AgentCredentials
-        (reading, credentials) = try Self.firstReading(source, environment)
+        do throws(ProgramError) {
+            (reading, credentials) = try Self.firstReading(source, environment)
+        } catch {
+            if inheritance == nil { KeptRescue.execute(source.invocation, start: start, services: settings, reason: error.description) }
+            throw error
+        }
         // The old process serves that listener, and this one would close it.
         if inheritance != nil, let mistake = reading.configuration.tolerated.first(where: \.isEmptyAllowList) {
             throw ProgramError("\(ConfigError(mistake.message))")
@@ -115,6 +121,7 @@ final class AgentProgram {
         }
         context.announce(credentials.routes)
         fleet = try FleetAgent(context, config)
+        updater = fleet.attachUpdater(source.invocation, start: start, services: settings, proxies: environment)
         (self.config, self.credentials) = fleet.served(config, credentials)
         listeners = ListenerSet(context, registry, self.config, self.credentials, seed: inheritance?.seed)
         observers = Observers(context, listeners, screen)
@@ -156,6 +163,7 @@ final class AgentProgram {
         listeners.changed = { [unowned self] in self.listenersChanged() }
         fleet.control?.apply = { [unowned self] in self.servePushedListeners() }
         fleet.control?.watches = { [unowned self] in self.listeners.watches }
+        updater?.host = self
         listeners.finished = { [unowned self] in self.send(.workFinished) }
         if let note = inheritance?.note {
             do {
@@ -262,6 +270,7 @@ final class AgentProgram {
         proveIfConnected()
         warnOfSurprises()
         observers.reporter?.changed()
+        updater?.send(.connection(isUp: listeners.connectedCount > 0))
         if isAnnounced {
             if statusTimer?.isScheduled == false { statusTimer?.schedule(after: Self.statusInterval) }
             return
@@ -270,7 +279,9 @@ final class AgentProgram {
         guard listeners.isSettled, listeners.connectedCount >= needed else { return }
         isAnnounced = true
         if listeners.connectedCount == 0 { suggestLogin() }
-        if let predecessor { predecessor.ready() } else { services.ready(status: status) }
+        if let predecessor { return predecessor.ready() }
+        services.ready(status: status)
+        updater?.send(.began)
     }
 
     /// The process before leaves: from now on this one speaks for the service.
@@ -286,6 +297,7 @@ final class AgentProgram {
         observers.listen(after: ListenerSet.overlap)
         if inheritsMetrics, let note = inheritance?.note { metrics.open(config.metrics, inherited: note.metricsDescriptors) }
         services.ready(status: status)
+        updater?.send(.began)
         if reloadsLater { send(.reload) }
     }
 
@@ -314,6 +326,7 @@ final class AgentProgram {
     }
 
     private func send(_ event: ProgramMachine.Event) {
+        if event == .terminate { updater?.send(.stopping) }
         switch machine.handle(event) {
         case .none:
             break
@@ -479,8 +492,11 @@ final class AgentProgram {
     private var isReplaced = false
     /// For a moment it and this one both serve.
     private var overlap: CallbackTimer?
+    /// What the updater wants to start in place of the installed program.
+    private var storedStart: ProgramStart?
 
     private func startSuccessor() {
+        let start = storedStart.take() ?? self.start
         guard System.processIdentifier != 1 else {
             upgradeFailed("this is process 1, so the container would end with it; start a container with the new image instead")
             return
@@ -519,9 +535,11 @@ final class AgentProgram {
                 }
             }
             successors.append(successor)
+            successor.trialEnded = { [unowned self] in self.updater?.send(.trialOver) }
             successor.ended = { [unowned self, unowned successor] status in
                 if self.isReplaced, self.successors.last === successor {
                     self.context.logger.warn(.main, "the new process ended") { $0.field("status", status.description) }
+                    self.updater?.send(.trialOver)
                 }
                 self.successors.removeAll { $0 === successor }
             }
@@ -534,6 +552,7 @@ final class AgentProgram {
         context.logger.error(.main, "upgrade failed, nothing changed") { $0.field("err", reason) }
         services.status("\(status); the last upgrade failed: \(reason)")
         control.finish(.upgrade, with: .failed("the upgrade failed, and the agent keeps running: \(reason)"))
+        updater?.send(.handoverFailed(reason))
         send(.successorFailed)
     }
 
@@ -546,10 +565,28 @@ final class AgentProgram {
         observers.close()
         successor.takeOver()
         control.handedOver(to: successor.pid)
-        if isReloadWanted { successor.reload() }
+        updater?.send(.handedOver)
+        if isReloadWanted { successor.signal(SIGHUP) }
         overlap = CallbackTimer(context.loop) { [unowned self] in self.drain(self.config.drainTimeout, replacedBy: successor) }
         overlap?.schedule(after: ListenerSet.overlap)
     }
+
+    // MARK: Updates
+
+    var connectSettings: AgentConfig.Connect { config.connect }
+
+    func handOver(toStored program: (digest: String, path: String)?) {
+        guard machine.isRunning, program == nil || fleet.control?.isBusy != true else {
+            updater?.send(.handoverFailed("the agent is busy with a reload, an upgrade or another order; try again"))
+            return
+        }
+        storedStart = program.flatMap { start?.ofStored($0.digest, at: $0.path) }
+        send(.upgrade)
+    }
+
+    func signalSuccessor(_ number: Int32) { successors.last?.signal(number) }
+
+    func releasePredecessor() { listeners.succession.predecessor?.send(.trialOver) }
 
     // MARK: The end
 
@@ -576,6 +613,11 @@ final class AgentProgram {
         }
         metrics.close()
         observers.close()
+        guard let updater else { return stop(code, cutting: cutting) }
+        updater.afterTrial { [unowned self] in self.stop(code, cutting: cutting) }
+    }
+
+    private func stop(_ code: Int32, cutting: Bool) {
         context.logger.info(.main, "stopped")
         // What was sent last is given time to arrive, but no more than the grace period has left.
         let left = drainDeadline == .never ? Duration.seconds(2) : drainDeadline - context.loop.now

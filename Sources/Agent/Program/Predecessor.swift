@@ -62,7 +62,7 @@ final class Predecessor: MessageDelegate {
             self.socket.take()?.close()
             refused()
         case .call(let listener, let call): succession?.pass(call: Array(call.utf8), to: listener)
-        case .started, .ready, .failed, .nodeGone, nil: break
+        case .started, .ready, .failed, .nodeGone, .trialOver, nil: break
         }
     }
 

@@ -15,19 +15,34 @@ struct ProgramStart {
     /// Set by `piko` when it becomes the agent: the path of `piko` itself, which finds the agent that is installed then.
     static let frontVariable = "PIKO_STARTED_AS"
 
+    /// Set for a program that an update has stored: "DIGEST VERSION PATH", with the version and path of the installed one.
+    static let storedVariable = "PIKO_AGENT_STORED"
+
+    /// In a stored program, that of the installed one. So SIGUSR2 always starts what root has installed.
     var path: String
     var arguments: [String]
     /// `NAME=value` strings.
     var environment: [String]
+    /// Nil in the installed program.
+    var stored: (digest: String, installedVersion: String)?
 
     /// What the process finds at its start. The variables that are meant for it alone are gone from its environment afterwards.
     static func take() -> ProgramStart? {
         let front = ProgramEnvironment.variables[frontVariable]
-        ProgramEnvironment.remove([frontVariable])
-        guard let path = front ?? ProgramEnvironment.startedPath else { return nil }
+        let words = ProgramEnvironment.variables[storedVariable]?.split(separator: " ", maxSplits: 2).map { String($0) } ?? []
+        let isStored = words.count == 3
+        ProgramEnvironment.remove([frontVariable, storedVariable])
+        guard let path = isStored ? words[2] : front ?? ProgramEnvironment.startedPath else { return nil }
         // `piko` takes the same words as this program.
         let arguments = (front == nil ? ProgramEnvironment.arguments.prefix(1) : ["piko"]) + ProgramEnvironment.arguments.dropFirst()
-        return ProgramStart(path: path, arguments: Array(arguments), environment: ProgramEnvironment.strings)
+        return ProgramStart(
+            path: path, arguments: Array(arguments), environment: ProgramEnvironment.strings, stored: isStored ? (words[0], words[1]) : nil)
+    }
+
+    /// The same start for a stored program.
+    func ofStored(_ digest: String, at storedPath: String) -> ProgramStart {
+        let variable = "\(Self.storedVariable)=\(digest) \(stored?.installedVersion ?? BuildInfo.version) \(path)"
+        return ProgramStart(path: storedPath, arguments: arguments, environment: environment + [variable])
     }
 }
 
@@ -59,6 +74,7 @@ final class Successor: MessageDelegate {
     weak var succession: Succession?
     /// Called when the process has ended.
     var ended: (ExitStatus) -> Void = { _ in }
+    var trialEnded: () -> Void = {}
 
     /// Starts it. `decided` is called once, later: ready, or why not.
     init(
@@ -95,8 +111,7 @@ final class Successor: MessageDelegate {
     /// It is on its own from now on.
     func takeOver() { send(.takeOver) }
 
-    /// Tells it to read its configuration again.
-    func reload() { child?.signal(SIGHUP) }
+    func signal(_ number: Int32) { child?.signal(number) }
 
     /// It is not wanted any more: its end follows.
     func giveUp() {
@@ -158,6 +173,8 @@ final class Successor: MessageDelegate {
             fail(reason)
         case .nodeGone(let node):
             succession?.announce(goneNode: node)
+        case .trialOver:
+            trialEnded()
         case .takeOver, .giveUp, .call, nil:
             break
         }

@@ -14,6 +14,13 @@
 /* Writes the CTLS_SHA256_BYTES of the digest. False when the library refuses. */
 bool ctls_sha256(const uint8_t *bytes, size_t length, uint8_t *digest);
 
+/* The same for bytes that come in pieces. The caller frees the state; NULL or false when the library refuses. */
+typedef struct evp_md_ctx_st ctls_digest;
+ctls_digest *ctls_sha256_begin(void);
+bool ctls_sha256_add(ctls_digest *state, const uint8_t *bytes, size_t length);
+bool ctls_sha256_finish(ctls_digest *state, uint8_t *digest);
+void ctls_sha256_free(ctls_digest *state);
+
 /* HMAC-SHA-256 (RFC 2104) of `bytes` under `key` into `mac`, which has room for CTLS_SHA256_BYTES. False when the
  * library refuses (no memory, or a policy that forbids the digest). */
 bool ctls_hmac_sha256(const uint8_t *key, size_t key_length, const uint8_t *bytes, size_t length, uint8_t *mac);
