@@ -97,6 +97,11 @@ def test_it_has_the_version_of_the_programs(laptop):
     ("http 70000", "not valid"),
     ("logout --profile ..", "not valid"),
     ("connect db", "PORT or --stdio"),
+    ("connect /db 0", "TENANT/NAME"),
+    ("connect acme/ --stdio", "TENANT/NAME"),
+    ("connect acme/db/x 0", "TENANT/NAME"),
+    ("connect acme/db 0 --connect.tenant-id beta", "remove one of the two"),
+    ("status acme/*", "without *"),
 ])
 def test_a_wrong_command_line_is_refused(laptop, words, text):
     done = laptop.run(*words.split())
@@ -367,6 +372,33 @@ def tenant_token(cluster, *flags):
     control = cluster.nodes[0].control
     succeeds("tenants", "put", "acme", *control)
     return succeeds("tenants", "token", "acme", *flags, *control)
+
+
+def test_staff_reach_a_tenant_with_their_own_login(piko, ada, cluster, web):
+    control = cluster.nodes[0].control
+    for tenant in "north", "south":
+        succeeds("tenants", "put", tenant, *control)
+        token = succeeds("tenants", "token", tenant, *control).strip()
+        server = piko.Server(cluster.url, token, tenant_id=tenant, root_cas=cluster.ca.file)
+        for name in "db", "ssh":
+            ada.callback(piko.share(web.server_port, name, protocol="tcp", server=server).close, grace=0)
+    succeeds("users", "change", "ada", "--reach", "north/*", *control)
+    ada.callback(succeeds, "users", "change", "ada", "--reach", "", *control)
+    wait_until(lambda: "north/ssh" in ada.succeeds("status"), DEADLINE)
+
+    listed = ada.succeeds("status", "North/d")
+    assert "north/db" in listed and "north/ssh" not in listed
+    assert "south" not in ada.succeeds("status")
+    request = "GET / HTTP/1.0\r\n\r\n"
+    assert "200 OK" in ada.succeeds("connect", "north/db", "--stdio", stdin=request)
+    port = int(ada.start("connect", "north/db", 0).output.rpartition(":")[2])
+    for connection in piko.connect("north/db"), socket.create_connection(("127.0.0.1", port), DEADLINE):
+        with connection:
+            connection.sendall(request.encode())
+            assert b"200 OK" in connection.recv(100)
+    for closed in "south/db", "nobody/db":
+        with pytest.raises(piko.Refused, match="you may not reach this endpoint of .*, or there is no such tenant"):
+            piko.connect(closed)
 
 
 def test_a_tenant_behind_a_proxy(laptop, cluster, web, peers):

@@ -20,7 +20,7 @@ from ._base import PROGRAM, VERSION, Error, log, printable
 from ._connect import connect
 from ._forward import PortForward, forward_stdio
 from ._loop import run
-from ._server import Connector, Role, Server
+from ._server import Connector, Role, Server, split_tenant
 
 GRACE_SECONDS = 60
 LOG_LINES_MAX = 1000
@@ -64,7 +64,8 @@ def _connect(given: argparse.Namespace) -> None:
         with _failing_if_interrupted():
             forward_stdio(connect(given.NAME, server=_server(given)))
         return
-    forward = PortForward(Connector(_server(given), Role.CLIENT), given.NAME)
+    name, server = split_tenant(given.NAME, _server(given))
+    forward = PortForward(Connector(server, Role.CLIENT), name)
     address = run(forward.start(given.PORT))
     with contextlib.suppress(KeyboardInterrupt):
         print(f"{given.NAME} is at {address}", flush=True)
@@ -104,15 +105,16 @@ LOGIN = {
     "--ca FILE": "Trust the CAs in this PEM file for this server (default: the system's).",
     "--forward-url URL": 'Where connect goes (default: the URL with "forward." in front of its host).',
 }
+STATUS = {"[FILTER]": "List only the endpoints with this text in their name, such as acme/box."}
 CONNECT = {
-    "NAME": "The endpoint.",
+    "NAME": "The endpoint. Write TENANT/NAME for a tenant's.",
     "[PORT]": "Where to listen: a port on loopback, or HOST:PORT.",
     "--stdio": "Use standard input and output in place of PORT.",
 }
 COMMANDS = {
     "login": Command(_login.login, "Store a server and a token on this machine.", "login https://piko.example.com", LOGIN | PROFILE),
     "logout": Command(_login.logout, "Remove a stored login.", "logout", PROFILE),
-    "status": Command(_login.status, "Show your login, what you may use, and what is online.", "status", PROFILE),
+    "status": Command(_login.status, "Show your login, what you may use, and what is online.", "status", STATUS | PROFILE),
     "http": Command(_share, "Share an HTTP service.", "http 3000", SERVICE | HTTP | SERVER),
     "tcp": Command(_share, "Share a TCP service.", "tcp ada-db 5432", SERVICE | SERVER),
     "connect": Command(_connect, "Reach a private service through a local port.", "connect ada-db 15432", CONNECT | SERVER),

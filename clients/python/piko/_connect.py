@@ -17,7 +17,7 @@ from typing import Any, Callable
 from ._channel import Socket, resets_on_close, together
 from ._connection import Connection, reach
 from ._loop import LoopThread, run
-from ._server import Connector, Role, Server
+from ._server import Connector, Role, Server, split_tenant
 
 
 def _noting_cuts(method: Callable[..., Any]) -> Any:
@@ -82,7 +82,11 @@ multiprocessing.reduction.register(EndpointSocket, multiprocessing.reduction._re
 
 
 def connect(name: str, *, server: Server = Server()) -> socket.socket:
-    """Returns a socket that is connected to a TCP endpoint. Its `close` waits until the server has all bytes, or raises `Error`."""
+    """Returns a socket that is connected to the TCP endpoint NAME or TENANT/NAME.
+
+    Its `close` waits until the server has all bytes, or raises `Error`.
+    """
+    name, server = split_tenant(name, server)
     connector = Connector(server, Role.CLIENT)
     running = _running(os.getpid())
     theirs, ours = _tcp_pair()

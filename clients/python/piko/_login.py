@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import getpass
+import re
 import shutil
 import sys
 import time
 from argparse import Namespace
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import quote
 
 from ._base import PROGRAM, Error, printable
 from ._loop import run
@@ -110,9 +112,12 @@ def logout(given: Namespace) -> None:
 
 
 def status(given: Namespace) -> None:
+    search = given.FILTER or ""
+    if not re.fullmatch(r"[\w.~/:@-]{0,128}", search, re.ASCII):
+        raise ValueError("FILTER is not a part of an endpoint's name; write a text without *, such as acme/box")
     current = Login(given.profile)
-    share = _rights(given.profile, Role.AGENT)
-    reach = _rights(given.profile, Role.CLIENT) if current.may_connect else {}
+    share = _rights(given.profile, Role.AGENT, search)
+    reach = _rights(given.profile, Role.CLIENT, search) if current.may_connect else {}
     facts = [
         ("User", share.get("user")),
         ("Server", current.url),
@@ -123,7 +128,7 @@ def status(given: Namespace) -> None:
     online = {row["name"]: row.get("url", "") for row in reach.get("online", []) + share.get("online", [])}
     facts += [("Online", f"{name}  {url}".strip()) for name, url in sorted(online.items())]
     if not (share.get("complete") and reach.get("complete", True)):
-        facts.append(("Note", "the server did not list everything that is online"))
+        facts.append(("Note", f"the server did not list everything that is online; narrow the list with {PROGRAM} status FILTER"))
     elif not online:
         facts.append(("Online", "nothing"))
     for label, text in facts:
@@ -131,9 +136,9 @@ def status(given: Namespace) -> None:
             print(f"{label:11}{printable(text)}")
 
 
-def _rights(profile: str | None, role: Role) -> dict[str, Any]:
+def _rights(profile: str | None, role: Role, search: str) -> dict[str, Any]:
     connector = Connector(Server(profile=profile), role)
-    answer = run(connector.ask("/_piko/v1/status"))
+    answer = run(connector.ask("/_piko/v1/status" + (f"?search={quote(search, safe='')}" if search else "")))
     if answer.head.status == 200 and "endpoints" in answer.document:
         return answer.document
     if answer.head.status not in (400, 404, 421):

@@ -33,6 +33,7 @@ class Claims:
         self.endpoints: list[str] = []
         with contextlib.suppress(KeyError, TypeError):
             self.endpoints = [str(name) for name in claims["piko"]["endpoints"]]
+        self.is_invite = str(claims.get("jti", "")).startswith(f"{self.user}-") and set(self.endpoints) == {self.user, f"{self.user}-*"}
 
 
 class Profile:

@@ -73,6 +73,18 @@ class Server:
             raise ValueError("the tenant's ID is not valid; copy it from the operator's message")
 
 
+def split_tenant(name: str, server: Server) -> tuple[str, Server]:
+    """TENANT/NAME is short for NAME with that `tenant_id`."""
+    tenant, has_tenant, endpoint = name.partition("/")
+    if not has_tenant:
+        return name, server
+    if not re.fullmatch(r"[\w.-]+", tenant, re.ASCII) or not endpoint or "/" in endpoint:
+        raise ValueError(f'the endpoint "{name}" is not valid; write NAME or TENANT/NAME')
+    if server.tenant_id not in (None, tenant):
+        raise ValueError(f"the endpoint has the tenant {tenant}, but the tenant's ID is {server.tenant_id}; remove one of the two")
+    return endpoint, dataclasses.replace(server, tenant_id=tenant)
+
+
 class URL:
     def __init__(self, text: str, what: str, default_scheme: str) -> None:
         try:
@@ -251,6 +263,9 @@ class Connector:
         hint = answer.head.get("x-piko-hint")
         if reason == "endpoint not permitted":
             hint = f"your token covers {', '.join(Claims(self.token()).endpoints[:5])}"
+        elif reason == "invalid token" and self._server.tenant_id and self._role is Role.CLIENT and Claims(self.token()).is_invite:
+            # The server does not tell an unknown tenant from a closed one.
+            hint = f"you may not reach this endpoint of {self._server.tenant_id}, or there is no such tenant; see {PROGRAM} status"
         elif reason in ("invalid token", "unknown tenant") and not hint and not self._server.tenant_id:
             hint = "a tenant's token needs --connect.tenant-id; otherwise ask its operator for a new token"
         elif reason == "no route or claim for this host":
