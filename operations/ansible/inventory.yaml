@@ -21,7 +21,7 @@ piko_servers:
     piko_server_tenants:
       acme: {domains: [acme.piko.example.com]}
     piko_server_users:
-      ada: {reach: [pump-*]}
+      ada: {reach: [pump-*, acme/*], email: ada@example.com}
 
 piko_agents:
   hosts:

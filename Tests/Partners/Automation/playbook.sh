@@ -105,6 +105,7 @@ build() {
     check 'they are still empty' test ! -e "${disk[1]}/etc/piko" -a ! -e "${disk[9]}/etc/piko" -a ! -e "$folder/invites"
     build_cluster -vvv --diff
     check 'it has the tenant' on 2 piko tenants show acme
+    check 'ada may reach it' grep -qF 'acme/*' <(on 2 piko users show ada)
     check "only its owner can read ada's invite" test "$(stat -c %a "$folder/invites/ada.txt")" = 600
     check 'she logs in with it' on 3 sh -c "$(cat "$folder/invites/ada.txt")"
 
@@ -130,8 +131,9 @@ build() {
     state >"$work/state"
     edit "s|^      fleet:|      login: {host: login.$domain, keys: ['$(openssl rand -hex 32)'], \
         providers: [{id: work, issuer: 'https://10.77.0.100:1', client_id: piko}]}\n&|"
-    edit "s/^      ada: .*/&\n      bob: {note: \"Bob's \$HOME\", max_endpoints: 3}/; s/, without_tenant: true//"
-    edit 's/^      pump-\*: .*/&\n      ada-shop: {allow_domain: [example.com]}/'
+    edit "s/^      ada: .*/&\n      bob: {note: \"Bob's \$HOME\", max_endpoints: 3, email: Bob@example.com, reach: ['*\/web', ada-db]}/; s/, without_tenant: true//"
+    edit 's/^      pump-\*: .*/&\n      ada-shop: {allow_domain: [example.com], allow_group: [Domain Admins, staff], public_path: [\/healthz]}/'
+    edit 's|^      pump-\*: .*|&\n      acme/shop: {token_or_user: true, timeout: 10m, max_body_bytes: 1000}|'
     edit 's/^      pump-\*: .*/&\n      ada-wiki: {allow_ip: [203.0.113.0\/24, 198.51.100.7]}/; s/acme: {/&limits: {max_tunnels: 20}, /'
     edit "s|^    pump-1.example.com:|&\n    gateway-1.example.com: {piko_agent_fleet: null, piko_agent_settings: {connect: {tenant_id: acme}},\
         piko_agent_listeners: [{endpoint_id: web, addr: 3000}], piko_agent_token: \"{{ lookup('file', 'acme.token') }}\"}|"
@@ -143,6 +145,10 @@ build() {
     check 'a run makes them' play --limit gateway-1.example.com -vvv --diff
     check 'it sets rules before it replaces settings' grep -q 'rules set' <(grep '^TASK.*Run piko' <<<"$said" | grep -vm 1 'as a trial')
     check 'a rule has got its new provider' grep -q ada-shop <(on 2 piko rules list)
+    check 'it has both groups' grep -qF '["DomainAdmins","staff"]' <(on 2 piko rules list --json | tr -d ' \n')
+    check 'a rule for staff has got the provider too' grep -q acme/shop <(on 2 piko rules list)
+    check 'bob has his email' grep -qF bob@example.com <(on 2 piko users show bob)
+    check 'and his reach' grep -qF '*/web' <(on 2 piko users show bob)
     check 'bob has his note' grep -qF "Bob's \$HOME" <(on 2 piko users show bob)
     check "the customer's agent is online" grep -q acme <(on 2 piko tenants list --state online)
     check 'no log has a secret' keeps_secrets

@@ -23,13 +23,17 @@ argument_specs:
         description: Shared settings, as in a file for piko server apply. Other keys stay as they are.
         type: dict
       piko_server_rules:
-        description: "Each pattern with the flags of piko rules set, such as {allow_ip: [203.0.113.0/24]}. They replace that pattern's rule."
+        description:
+          - "Each pattern with the flags of piko rules set, such as {allow_ip: [203.0.113.0/24]} or {token_or_user: true, timeout: 10m}."
+          - They replace that pattern's rule.
         type: dict
       piko_server_tenants:
         description: Each name with the contents of a file for piko tenants put. They replace that tenant's settings.
         type: dict
       piko_server_users:
-        description: "Each name with the flags of piko users put, such as {reach: [ada-db]}. Other permissions stay as they are."
+        description:
+          - "Each name with the flags of piko users put, such as {reach: [ada-db, acme/*], email: ada@example.com}."
+          - Other permissions stay as they are.
         type: dict
       piko_server_invites:
         description: The folder on the controller that gets each new user's invite. By default, it is invites beside the inventory.

@@ -74,11 +74,15 @@
   changed_when: false
   when: (piko_server_users or {}) | length > 0
 
+# After the tenants, because a grant needs its tenant. A preview has not created the new ones.
 - name: Put the users
   ansible.builtin.include_tasks: put.yaml
   vars:
     piko_server_command: users put {{ item | quote }}
     piko_server_options: "{{ piko_server_users[item] }}"
+    piko_server_reach: "{{ [(piko_server_users[item] or {}).reach | default([])] | flatten }}"
+    piko_server_reached: "{{ piko_server_reach | select('search', '/') | map('regex_replace', '/.*', '') | list }}"
+    piko_server_may_fail: "{{ ansible_check_mode and piko_server_reached | intersect((piko_server_tenants or {}) | list) | length > 0 }}"
   loop: "{{ (piko_server_users or {}) | list }}"
 
 - name: List the nodes

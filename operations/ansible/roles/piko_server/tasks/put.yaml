@@ -7,7 +7,9 @@
       piko {{ piko_server_command }} --json {{ '--dry-run' if ansible_check_mode or piko_server_is_trial else '' }}
       {{ '-' if piko_server_file is defined else '' }}
       {% for name, value in (piko_server_options | default({}, true)).items() %}
-      --{{ name | replace('_', '-') | quote }}={{ [value] | flatten | join(',') | quote }}
+      {% for one in ([value] | flatten) or [''] %}
+      --{{ name | replace('_', '-') | quote }}={{ one | quote }}
+      {% endfor %}
       {% endfor %}
     stdin: "{{ piko_server_file | default({}) | to_json(ensure_ascii=false) }}"
   check_mode: false

@@ -25,9 +25,12 @@ piko_server_settings_without_fleet: "{{ piko_server_settings | dict2items | reje
 
 # piko rules set keeps this flag's former value unless it gets one.
 piko_server_rule_defaults: {without_tenant: false}
+piko_server_rule_items: "{{ piko_server_rules | dict2items }}"
 piko_server_login_rules: >-
-  {{ (piko_server_rules | dict2items | selectattr('value.allow_email', 'defined') | map(attribute='key') | list
-      + piko_server_rules | dict2items | selectattr('value.allow_domain', 'defined') | map(attribute='key') | list) | unique | list }}
+  {{ (piko_server_rule_items | selectattr('value.allow_email', 'defined') | list
+      + piko_server_rule_items | selectattr('value.allow_domain', 'defined') | list
+      + piko_server_rule_items | selectattr('value.allow_group', 'defined') | list
+      + piko_server_rule_items | selectattr('value.token_or_user', 'defined') | list) | map(attribute='key') | unique | list }}
 
 # An include of tasks/put.yaml may override it.
 piko_server_is_trial: false
