@@ -8,7 +8,7 @@ from owners import histories
 from owners.agents import Listener, enrol
 from owners.changes import PATIENCE, claims_of
 from owners.machine import OneNode
-from owners.model import Credential, Effect, Kind
+from owners.model import EMAILS, Credential, Effect, Kind, Probe
 from peer.http1 import wait_until
 from programs import SLOW
 from support.domain import piko, succeeds
@@ -109,6 +109,28 @@ FOUND = {
 @pytest.mark.parametrize("name", FOUND)
 def test_a_history_that_once_broke_a_rule(name):
     histories.play(OneNode, FOUND[name])
+
+
+@pytest.mark.timeout(600 * SLOW)
+@pytest.mark.parametrize("step, arguments", [
+    ("end", {"who": 0, "successor": None}),
+    ("end", {"who": 1, "successor": None}),
+    ("suspend", {"who": 0, "resumes": False}),
+    ("give_email", {"who": 0, "email": "", "method": "PUT"}),
+    ("grant_reach", {"who": 0, "reach": ["*"]}),
+    ("apply_rule", {"pattern": "web", "effect": Effect.TOKEN, "keeps_others": False}),
+])
+def test_the_model_sees_a_login_of_staff_begin_and_end(step, arguments):
+    browser = Probe("web.shop.test", email=EMAILS[0])
+    with contextlib.closing(OneNode(histories.fail)) as world:
+        world.add(Kind.USER, "ada", False)
+        world.add(Kind.TENANT, "acme", False)
+        world.hire(0, 0, browser.email, browser.place, False)
+        world.check()
+        assert [probe for probe in world.visitors.streams if probe.email] == [browser]
+        getattr(world, step)(**arguments)
+        world.check()
+        assert browser not in world.answers
 
 
 @pytest.mark.timeout(600 * SLOW)

@@ -4,7 +4,7 @@
     judge     compares what happened with the model
     site      the nodes, and their faults
     agents    the owners' services, which tell who they are and what they received
-    visitors  probes, and streams that stay open
+    visitors  probes, logins, and streams that stay open
     watch     probes during a step, and the visits that no moment of it permits
     changes   what operators and owners do, to both the site and the model
     machine   the steps, and the check after each one

@@ -22,6 +22,12 @@ from support.tokens import token
 
 # The manual promises two seconds. The rest is for a busy machine.
 PATIENCE = 10 * SLOW
+RULE_FLAGS = {
+    Effect.OFFICE_ONLY: ["--allow-ip", OFFICE],
+    Effect.TOKEN: ["--require-token"],
+    Effect.TOKEN_OR_USER: ["--token-or-user"],
+    Effect.TIMEOUT: ["--timeout", "5m", "--max-body-bytes", "1000"],
+}
 
 
 def path_of(owner: Owner) -> str:
@@ -133,7 +139,7 @@ class Changes:
             if settings.keys() - {"note"}:
                 self.named.add(owner)
             if reach := (repeated | settings).get("reach"):
-                owner.reach = Gift(reach[0])
+                owner.reach = self.model.new_reach(reach[0])
             elif "reach" in settings:
                 owner.reach = None
         return outcome
@@ -268,7 +274,8 @@ class Changes:
         if not outcome:
             return
         for old in self.model.lists.get("applied", []):
-            is_kept = any(rule.effect is old.effect for rule in rules)
+            as_strict = {old.effect, Effect.TOKEN} if old.effect is Effect.TOKEN_OR_USER else {old.effect}
+            is_kept = any(rule.effect in as_strict for rule in rules)
             if old.effect in GUARDS and not is_kept and old.pattern not in outcome.text:
                 self.violations.append(Violation(4, "apply drops a guard in silence", old.pattern))
         self.model.lists["applied"] = rules
@@ -285,8 +292,7 @@ class Changes:
             self.model.shut_ports = which
 
     def add_guard(self, node: Member, pattern: str, guard: Effect) -> None:
-        flags = ["--require-token"] if guard is Effect.TOKEN else ["--allow-ip", OFFICE]
-        outcome = self.site.command(node, "rules", "add", pattern, *flags)
+        outcome = self.site.command(node, "rules", "add", pattern, *RULE_FLAGS[guard])
         named = [tenant for tenant in self.model.living() if tenant.tenant and pattern.lower().startswith(tenant.word.lower())]
         if len({tenant.name for tenant in named}) < 2:
             self.expect(outcome)

@@ -19,5 +19,9 @@ class Head:
         return int(self.target)
 
     @property
+    def cookies(self) -> list[tuple[str, str]]:
+        return re.findall(r"\nset-cookie: *([^=]+)=([^;\r]*)", self.text, re.IGNORECASE)
+
+    @property
     def cookie_domains(self) -> tuple[str, ...]:
         return tuple(re.findall(r"; Domain=([^\r]*)", self.text))

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from owners.model import DOMAIN, FORWARD, OFFICE, Answer, Effect, Model, Owner, Probe, is_within, parent
+from owners.model import DOMAIN, EMAILS, FORWARD, OFFICE, TOKEN_GUARDS, Answer, Effect, Kind, Model, Owner, Probe, is_within, parent
 
 Answers = dict[Probe, Answer]
 
@@ -49,11 +49,11 @@ def against_visitor(model: Model, probe: Probe, answer: Answer, is_open: bool = 
     if (is_for_office or is_shut) and probe.source != OFFICE:
         return 4, "an address list is skipped"
     is_private = not owner.settings.get("public") if owner.tenant else probe.is_tcp
-    if Effect.TOKEN not in effects and (probe.is_port or not is_private):
+    if not effects & TOKEN_GUARDS and (probe.is_port or not is_private):
         return None
-    credential = probe.credential
+    credential = model.token_of(probe, owner, answer.endpoint)
     if not credential:
-        return 4, "no token is needed"
+        return 4, "a login counts as a token" if probe.email else "no token is needed"
     if is_open and credential.has_lost_key:
         return None
     if not credential.is_valid:
@@ -85,7 +85,7 @@ def is_due(model: Model, probe: Probe, answer: Answer) -> bool:
         return False
     effects = model.effects(owner, answer.endpoint)
     # A public tenant has no key for its clients' tokens.
-    if Effect.TOKEN in effects and owner.settings.get("public"):
+    if effects & TOKEN_GUARDS and owner.settings.get("public"):
         return False
     if (probe.is_tcp or probe.is_port) and Effect.HEADER in effects:
         return False
@@ -138,6 +138,17 @@ def missing_visits(model: Model, answers: Answers, online: list[Owner]) -> Itera
                 yield Violation(0, "an owner cannot be reached", f"{probe} does not reach {owner}")
 
 
+def missing_staff(model: Model, answers: Answers, online: list[Owner], probes: set[Probe]) -> Iterator[Violation]:
+    """A user's invite and her browser get in wherever her grant and the rules say so."""
+    invites = [model.credential_of(user) for user in model.living(Kind.USER) if not model.may_be_blocked(user)]
+    for tenant in [owner for owner in online if owner.tenant]:
+        wanted = [(Probe(FORWARD, tenant.tenant, endpoint, invite), endpoint) for endpoint in ("web", "db") for invite in invites]
+        wanted += [(Probe(f"web.{domain}", email=email), "web") for domain in tenant.settings.get("domains", []) for email in EMAILS]
+        for probe, endpoint in wanted:
+            if probe in probes and probe not in answers and is_due(model, probe, Answer(tenant, endpoint, "", ())):
+                yield Violation(0, "staff cannot reach a tenant", f"{probe} does not reach {tenant}")
+
+
 def outlasts_its_port(probe: Probe, answer: Answer) -> bool:
     """Rule 5 lets a TCP connection outlast its port. It does if an agent that claims nothing serves it."""
     return probe.is_port and probe.place in answer.owner.claims and answer.owner.is_active
@@ -149,9 +160,14 @@ def wrong_streams(model: Model, still_open: Answers, closed: Answers, named: set
         if objection := against_visitor(model, probe, answer, is_open=True) or misplaced:
             yield Violation(5, f"a stream stays open ({objection[1]})", f"{probe} to {answer}")
     for probe, answer in closed.items():
-        is_named = answer.owner in named or (probe.credential and probe.credential.owner in named)
+        credential = model.token_of(probe, answer.owner, answer.endpoint)
+        is_named = answer.owner in named or (credential and credential.owner in named)
         if not is_named and is_due(model, probe, answer):
             yield Violation(2, "a permitted stream closes", f"{probe} to {answer}")
+
+
+def has_what_it_needs(probe: Probe, way: Any) -> bool:
+    return bool(not way["needs_token"] or probe.credential or (probe.email and way.get("token_or_user")))
 
 
 def wrong_explanation(probe: Probe, answer: Answer | None, said: Any) -> Iterator[Violation]:
@@ -163,7 +179,7 @@ def wrong_explanation(probe: Probe, answer: Answer | None, said: Any) -> Iterato
     if answer:
         owner = answer.owner
         is_named = said["endpoint"] == owner.full_name(answer.endpoint) and said["owner"] == (owner.tenant or owner.word)
-        agrees = is_open and is_named and (probe.credential or not said["needs_token"])
+        agrees = is_open and is_named and has_what_it_needs(probe, said)
     else:
         agrees = not is_open or said["needs_token"] or probe.credential
     if not agrees:

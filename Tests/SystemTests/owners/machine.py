@@ -7,10 +7,10 @@ from typing import Any
 
 from owners import judge
 from owners.agents import Agents
-from owners.changes import PATIENCE, Changes, path_of
+from owners.changes import PATIENCE, RULE_FLAGS, Changes, path_of
 from owners.histories import Report, step
 from owners.judge import Violation
-from owners.model import DOMAIN, GUARDS, OFFICE, STREET, Effect, Gift, Kind, Model, Owner, Probe, Rule, is_within, parent
+from owners.model import DOMAIN, EMAILS, GUARDS, OFFICE, STREET, Effect, Gift, Kind, Model, Owner, Probe, Rule, is_within, parent
 from owners.site import Site
 from owners.visitors import HOSTS, Visitors
 from owners.watch import Watch
@@ -23,7 +23,7 @@ PEOPLE = (Kind.USER, *TENANTS)
 NAMES = ["ada", "acme", "Ada", "ada-x", "Acme", "adam"]
 PATTERNS = ["ada-web", "ada*", "acme*", "web", "acme/*", "ada/web", "*db", "*"]
 METHODS = ["PATCH", "PUT"]
-RESTRICTIONS = ["suspend", "keys", "private", "token", "end", "guard", "rule"]
+RESTRICTIONS = ["suspend", "keys", "private", "token", "end", "guard", "rule", "email"]
 ANYONE = range(12)
 EITHER = [False, True]
 
@@ -42,7 +42,7 @@ class Steps:
         ("grant_reach", {"reach": [["acme*"], ["ada*"]]}),
         ("apply_rule", {}),
     ]
-    favourites = ["end", "end", "give_hosts", "give_hosts", "grant_and_claim"]
+    favourites = ["end", "end", "give_hosts", "give_hosts", "grant_and_claim", "hire", "hire", "hire"]
 
     def __init__(self, report: Report) -> None:
         self.report = report
@@ -85,7 +85,9 @@ class Steps:
         yield from judge.shared_places(answers)
         yield from judge.cookies_in_wildcards(model, answers)
         yield from judge.lost_visits(model, before, answers, named | self.agents.offline)
-        yield from judge.missing_visits(model, answers, [owner for owner in model.living() if owner not in self.agents.offline])
+        online = [owner for owner in model.living() if owner not in self.agents.offline]
+        yield from judge.missing_visits(model, answers, online)
+        yield from judge.missing_staff(model, answers, online, probes)
         yield from judge.wrong_streams(model, self.visitors.held(has_closed=False), self.visitors.held(has_closed=True), named)
         # A URL can't express the headers of the other probes.
         plain = [probe for probe in probes if not probe.is_steered]
@@ -212,6 +214,26 @@ class Steps:
     def grant_reach(self, who: int, reach: list[str]) -> None:
         if user := self.pick(who, Kind.USER):
             self.changes.set(self.node, user, {"reach": reach})
+
+    @step(who=ANYONE, reach=["acme/*", "Acme/*", "ada/web", "ada/d*", "*/*", "*/web", "*/ada-*"], method=METHODS)
+    def grant_reach_to_tenants(self, who: int, reach: str, method: str) -> None:
+        if user := self.pick(who, Kind.USER):
+            self.changes.set(self.node, user, {"reach": [reach]}, method)
+
+    @step(who=ANYONE, email=[*EMAILS, ""], method=METHODS)
+    def give_email(self, who: int, email: str, method: str) -> None:
+        if user := self.pick(who, Kind.USER):
+            self.changes.set(self.node, user, {"email": email}, method)
+
+    @step(who=ANYONE, other=ANYONE, email=EMAILS, host=HOSTS[:1] + HOSTS[5:6], is_wide=EITHER)
+    def hire(self, who: int, other: int, email: str, host: str, is_wide: bool) -> None:
+        """All that a browser needs to get in. Single steps seldom add up to it."""
+        if (user := self.pick(who, Kind.USER)) and (tenant := self.pick(other, *TENANTS)):
+            pattern = "*/web" if is_wide else tenant.full_name("*")
+            self.changes.set(self.node, tenant, {"domains": [parent(host)]})
+            self.changes.set(self.node, user, {"reach": [pattern]})
+            self.changes.set(self.node, user, {"email": email})
+            self.changes.add_guard(self.node, pattern, Effect.TOKEN_OR_USER)
 
     @step(which=["proxy", "tcp"], reopens=EITHER)
     def shut_ports(self, which: str, reopens: bool) -> None:
@@ -427,7 +449,7 @@ class Steps:
             if self.changes.set(self.node, tenant, {"endpoints": [own.entry]}):
                 tenant.rules = [own]
 
-    @step(pattern=PATTERNS, guard=GUARDS, removes_oldest=EITHER)
+    @step(pattern=PATTERNS, guard=list(RULE_FLAGS), removes_oldest=EITHER)
     def add_guard(self, pattern: str, guard: Effect, removes_oldest: bool) -> None:
         self.changes.add_guard(self.node, pattern, guard)
         self.check()
@@ -538,6 +560,8 @@ class ThreeNodes(Steps):
             self.changes.reset(node, owner)
         elif how == "rule":
             self.changes.add_guard(node, owner.full_name(owner.endpoints[0]), Effect.TOKEN)
+        elif how == "email" and not owner.tenant:
+            self.changes.set(node, owner, {"email": ""})
         elif how == "private":
             self.changes.set(node, owner, {"public": False} if owner.tenant else {"reach": []})
         elif how == "token" and not self.model.may_be_blocked(owner):
@@ -637,6 +661,34 @@ class ThreeNodes(Steps):
                 self.changes.expect(self.site.change(there, "PUT", f"users/{name}", {}))
                 if self.changes.set(there, user, {"reach": [f"{name}-db"]}):
                     user.reach.latecomers.append(older)
+
+    @step(who=ANYONE, other=ANYONE, email=EMAILS)
+    def give_email_on_both_sides(self, who: int, other: int, email: str) -> None:
+        """Afterwards the login is neither user's."""
+        here, there = self.two_nodes()
+        first, second = self.pick(who, Kind.USER), self.pick(other, Kind.USER)
+        if first is not second:
+            self.visitors.hang_up()
+            with self.site.partition():
+                before = first.settings.get("email", "")
+                self.changes.set(here, first, {"email": email})
+                self.watch.allow()
+                after = first.settings.get("email", "")
+                # The other side has not heard of it.
+                first.settings["email"] = before
+                self.changes.set(there, second, {"email": email})
+                self.watch.allow()
+                first.settings["email"] = after
+
+    @step(who=ANYONE, other=ANYONE)
+    def grant_reach_to_replaced_tenant(self, who: int, other: int) -> None:
+        here, there = self.two_nodes()
+        if (user := self.pick(who, Kind.USER)) and (tenant := self.pick(other, Kind.TENANT)):
+            self.visitors.hang_up()
+            with self.site.partition():
+                self.changes.set(there, user, {"reach": [tenant.full_name("*")]})
+                self.changes.end(here, tenant)
+                self.changes.add(here, Kind.TENANT, tenant.name)
 
     @step(who=ANYONE)
     def repeat_removed_gift(self, who: int) -> None:

@@ -11,6 +11,7 @@ from support.joined import DOMAIN
 FORWARD = f"forward.{DOMAIN}"
 OFFICE = "127.0.9.1"
 STREET = "127.0.9.2"
+EMAILS = ["ada@example.com", "eve@example.com"]
 
 
 class Kind(Enum):
@@ -23,12 +24,14 @@ class Kind(Enum):
 class Effect(Enum):
     OFFICE_ONLY = "office only"
     TOKEN = "token required"
+    TOKEN_OR_USER = "token or user"
     HEADER = "secret header"
     COOKIE = "cookie for the domain"
     TIMEOUT = "timeout"
 
 
-GUARDS = [Effect.OFFICE_ONLY, Effect.TOKEN]
+TOKEN_GUARDS = {Effect.TOKEN, Effect.TOKEN_OR_USER}
+GUARDS = [Effect.OFFICE_ONLY, Effect.TOKEN, Effect.TOKEN_OR_USER]
 
 
 def is_within(host: str, domain: str) -> bool:
@@ -148,6 +151,16 @@ class Gift:
 
 
 @dataclass(eq=False)
+class TenantGrant(Gift):
+    """A user's reach to one stored tenant, or with "*/" to every tenant."""
+
+    tenant: Owner | None = None
+
+    def is_inherited_by(self, owner: Owner) -> bool:
+        return not self.pattern.startswith("*/") and owner is not self.tenant
+
+
+@dataclass(eq=False)
 class Rule:
     pattern: str
     effect: Effect
@@ -164,6 +177,7 @@ class Rule:
         keys = {
             Effect.OFFICE_ONLY: {"access": {"allow": [OFFICE]}},
             Effect.TOKEN: {"token": "required"},
+            Effect.TOKEN_OR_USER: {"token": "or_user"},
             Effect.HEADER: {"request_headers": {"set": {"X-Secret": self.value}}},
             Effect.COOKIE: {"response_headers": {"set": {"Set-Cookie": f"a=b; Domain={DOMAIN}"}}},
             Effect.TIMEOUT: {"timeout": "5m"},
@@ -179,9 +193,10 @@ class Probe:
     endpoint: str = ""
     credential: Credential | None = None
     source: str = OFFICE
+    email: str = ""  # of a browser that logs in wherever it can, and keeps its sessions
 
     def __str__(self) -> str:
-        visitor = self.credential or ("the office" if self.source == OFFICE else "a stranger")
+        visitor = self.credential or self.email or ("the office" if self.source == OFFICE else "a stranger")
         headers = f" (tenant {self.tenant or '-'}, endpoint {self.endpoint or '-'})" if self.is_steered else ""
         return f"{visitor} at {self.place}{headers}"
 
@@ -228,6 +243,20 @@ class Model:
     def client_of(self, owner: Owner) -> Credential | None:
         credential = self.credential_of(owner)
         return credential if credential.client_token else None
+
+    def token_of(self, probe: Probe, owner: Owner, endpoint: str) -> Credential | None:
+        """A login counts as the invite of the only user with its address, if a rule says so and no other rule demands a token."""
+        if not probe.email:
+            return probe.credential
+        users = [user for user in self.living(Kind.USER) if user.settings.get("email") == probe.email]
+        counts = self.effects(owner, endpoint) & TOKEN_GUARDS == {Effect.TOKEN_OR_USER}
+        return self.credential_of(users[0]) if counts and len(users) == 1 else None
+
+    def new_reach(self, pattern: str) -> Gift:
+        if "/" not in pattern:
+            return Gift(pattern)
+        named = [tenant for tenant in self.living(Kind.TENANT) if pattern.startswith(tenant.word)]
+        return TenantGrant(pattern, tenant=named[0] if named else None)
 
     @property
     def gifts(self) -> list[Gift]:

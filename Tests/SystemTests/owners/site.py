@@ -11,6 +11,7 @@ from typing import Any
 
 import namespaces
 from peer.http1 import wait_until
+from support import logins
 from support.api import Api, new_key
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, DOMAIN, JoinedCluster, Member
@@ -52,7 +53,10 @@ class Site:
         host = "this-node" if node_count > 1 else self.nodes[0].host
         self.port_entries = [{"bind_addr": f"{host}:{port}", "route": "agents"} for port in self.ports]
         proxy = {"ports": self.port_entries, "reconnect_wait": "0s", "access_log": {"disable": True}}
-        applied = self.apply(self.nodes[0], {"proxy": proxy, "fleet": {"key_file": [str(self.fleet_key)]}})
+        self.provider = logins.Provider()
+        self.cookies: dict[tuple[str, str], dict[str, str]] = {}  # by a browser's email and a host
+        login = {"host": f"login.{DOMAIN}", "keys": [logins.KEY], "providers": [logins.entry(self.provider)]}
+        applied = self.apply(self.nodes[0], {"proxy": proxy, "login": login, "fleet": {"key_file": [str(self.fleet_key)]}})
         assert applied, applied.text
         self.history.clear()
 
@@ -61,6 +65,7 @@ class Site:
             # Refused files are logged as errors. A crash still fails the check of the log.
             node.server.expected_errors.append("")
         self.cluster.close()
+        self.provider.stop()
         shutil.rmtree(self.folder)
 
     def record(self, node: Member, step: str, outcome: Outcome) -> Outcome:

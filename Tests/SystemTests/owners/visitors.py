@@ -1,20 +1,24 @@
-"""Visits every host, port and endpoint with every credential and with none."""
+"""Visits every host, port and endpoint with every credential, with every login and with neither."""
 
 import contextlib
 import select
 import ssl
 from collections.abc import Iterator
+from urllib.parse import parse_qsl, urlsplit
 
 from owners.agents import agent_headers
 from owners.heads import Head
 from owners.judge import Answers
-from owners.model import DOMAIN, FORWARD, OFFICE, STREET, Answer, Credential, Kind, Model, Probe
+from owners.model import DOMAIN, EMAILS, FORWARD, OFFICE, STREET, Answer, Credential, Kind, Model, Probe
 from owners.site import Site
 from peer.http1 import Connection
 from support.joined import DEADLINE, Member
+from support.logins import PAGE
 from support.tokens import bearer
 
 HOSTS = ["web.shop.test", "shop.test", "web.eu.shop.test", *(f"{name}.{DOMAIN}" for name in ("ada-web", "acme", "web.acme", "ada-x"))]
+CUTS = (ConnectionError, EOFError, ssl.SSLZeroReturnError, ssl.SSLEOFError)
+REDIRECTS_MAX = 10
 
 
 class Visitors:
@@ -43,6 +47,7 @@ class Visitors:
             yield Probe(*target, source=STREET)
             yield Probe(*target)
             yield from (Probe(*target, credential) for credential in credentials)
+        yield from (Probe(host, email=email) for host in hosts for email in EMAILS)
         for port in self.site.ports:
             yield Probe(port, source=STREET)
             yield Probe(port)
@@ -73,7 +78,8 @@ class Visitors:
     def visit(self, node: Member, probe: Probe, holds: bool = False) -> Answer | None:
         headers = bearer(probe.credential.client_token, "x-piko-authorization") if probe.credential else []
         headers += [("x-piko-tenant-id", probe.tenant)] if probe.tenant else []
-        with contextlib.ExitStack() as stack, contextlib.suppress(ConnectionError, EOFError, ssl.SSLZeroReturnError, ssl.SSLEOFError):
+        headers += self.browser_headers(probe.email, probe.place) if probe.email else []
+        with contextlib.ExitStack() as stack, contextlib.suppress(*CUTS):
             if probe.is_port:
                 client = stack.enter_context(Connection((node.host, int(probe.place)), DEADLINE, source=probe.source))
                 response = get(client, "port", "/", [])
@@ -103,8 +109,40 @@ class Visitors:
         owner = next(owner for owner in self.model.owners if owner.number == int(fields["x-owner"]))
         return Answer(owner, fields["x-endpoint"], fields["x-received"], response.cookie_domains)
 
+    def browser_headers(self, email: str, host: str) -> list[tuple[str, str]]:
+        cookies = "; ".join(f"{name}={value}" for name, value in self.site.cookies.get((email, host), {}).items() if value)
+        return [*PAGE, ("Cookie", cookies)] if cookies else PAGE
+
+    def log_in(self, node: Member, probe: Probe) -> bool:
+        """Follows the redirects of a login. Returns whether there were any."""
+        provider = self.site.provider
+        provider.claims = {"sub": probe.email, "email": probe.email, "email_verified": True}
+        url = f"https://{probe.place}/"
+        for redirects in range(REDIRECTS_MAX):
+            if url.startswith(provider.issuer):
+                url = provider.authorise(dict(parse_qsl(urlsplit(url).query)))
+            parts = urlsplit(url)
+            client = self.connection(node, FORWARD, OFFICE)
+            target = f"{parts.path}?{parts.query}".removesuffix("?")
+            response = get(client, parts.hostname, target, self.browser_headers(probe.email, parts.hostname))
+            self.release(node, FORWARD, OFFICE, client, response)
+            jar = self.site.cookies.get((probe.email, parts.hostname), {})
+            # The watch's thread may be reading the old jar.
+            self.site.cookies[probe.email, parts.hostname] = jar | dict(response.cookies)
+            if response.status != 302:
+                return redirects > 0
+            url = response.fields["location"]
+        raise AssertionError(f"the login of {probe} does not end")
+
+    def visit_or_log_in(self, node: Member, probe: Probe) -> Answer | None:
+        answer = self.visit(node, probe)
+        with contextlib.suppress(*CUTS):
+            if not answer and probe.email and self.log_in(node, probe):
+                return self.visit(node, probe)
+        return answer
+
     def visit_all(self, node: Member) -> Answers:
-        return {probe: answer for probe in self.probes() if (answer := self.visit(node, probe))}
+        return {probe: answer for probe in self.probes() if (answer := self.visit_or_log_in(node, probe))}
 
     def admits_agent(self, node: Member, credential: Credential) -> bool:
         """The server checks the token before it misses the headers of a WebSocket."""
@@ -119,7 +157,8 @@ class Visitors:
         for probe in self.held(has_closed=True):
             self.streams.pop(probe)[0].close()
         for probe in answers:
-            is_needed = Probe(probe.place, probe.tenant, probe.endpoint) not in answers if probe.credential else probe.source == STREET
+            is_anonymous = not (probe.credential or probe.email)
+            is_needed = probe.source == STREET if is_anonymous else Probe(probe.place, probe.tenant, probe.endpoint) not in answers
             if is_needed and (probe.place == FORWARD or not probe.is_steered) and probe not in self.streams:
                 self.visit(node, probe, holds=True)
 

@@ -15,11 +15,10 @@ from owners.judge import Violation
 from owners.model import DOMAIN, OFFICE, STREET, Probe, parent
 from support.joined import Member
 from support.ports import free_port
-from support.tokens import SECRET
 
 # They match only the endpoints of this file, so the model need not know their rules.
 PATTERNS = ["*-login", "*-login", "*-tls", "*-udp"]
-FLAGS = ["--allow-domain=example.com", "--require-token", f"--allow-ip={OFFICE}", f"--allow-ip={OFFICE},{STREET}"]
+FLAGS = ["--allow-domain=example.com", "--require-token", "--token-or-user", f"--allow-ip={OFFICE}", f"--allow-ip={OFFICE},{STREET}"]
 WIDENING = ("Now public", "Now admit more visitors")
 REPORTING = re.compile(r"(at \S+ )?(apply \{|piko rules |(PUT|PATCH) tenants/)")
 
@@ -32,8 +31,10 @@ def admits_address(way: Any, source: str) -> bool:
 def forecast(said: Any, door: Door) -> str | None:
     """What `Stranger.knock` returns if the explanation is right."""
     way = next((way for way in said["ways"] if way["address"] == door.address), None)
-    if not way or way["needs_token"] or not admits_address(way, door.source):
+    if not way or not admits_address(way, door.source):
         return None
+    if way["needs_token"]:
+        return LOGIN if way["token_or_user"] and door.address.startswith("https:") else None
     if any(guard["allow_domain"] for guard in way["guards"]):
         return None if door.address == HEADER else LOGIN
     return door.endpoint
@@ -80,10 +81,7 @@ class Ways(machine.Steps):
         host = site.port_entries[0]["bind_addr"].split(":")[0]
         self.sni_entry = {"bind_addr": f"{host}:{self.sni_port}", "route": "sni"}
         site.port_entries += [*(entry | {"protocol": "udp"} for entry in site.port_entries), self.sni_entry]
-        # No visitor follows the redirect to the login.
-        provider = {"id": "work", "issuer": f"http://127.0.0.1:{free_port()}", "client_id": "piko"}
-        login = {"host": f"login.{DOMAIN}", "keys": [SECRET * 2], "providers": [provider]}
-        applied = site.apply(self.node, {"proxy": {"ports": site.port_entries}, "login": login})
+        applied = site.apply(self.node, {"proxy": {"ports": site.port_entries}})
         assert applied, applied.text
         site.history.clear()
         self.said: dict[str, Any] = {}
@@ -135,7 +133,7 @@ class Ways(machine.Steps):
     def unexplained_visits(self, answers: judge.Answers) -> Iterator[Violation]:
         for probe, answer in answers.items():
             ways = self.said.get(answer.owner.full_name(answer.endpoint), {}).get("ways", [])
-            usable = [way for way in ways if admits_address(way, probe.source) and (probe.credential or not way["needs_token"])]
+            usable = [way for way in ways if admits_address(way, probe.source) and judge.has_what_it_needs(probe, way)]
             if not any(is_way_of(probe, way) for way in usable):
                 yield Violation(0, "explain NAME lacks a way in", f"{probe} reaches {answer}: {ways}")
 
