@@ -198,12 +198,16 @@ class Site:
     def publish(self, settings, at_start=False):
         """Passes on what has changed. With `at_start`, the nodes are down while their files change."""
         old, self.published = self.published, settings
+        # Before the users, whose grants may name a tenant.
+        if self.source is Source.RECORDS:
+            for name, tenant in changes(old.tenants, settings.tenants):
+                self.api("PUT", f"tenants/{name}", tenant)
         for name, user in changes(old.users, settings.users):
             self.api("PUT", f"users/{name}", user)
         if self.source is Source.FILES:
             self.publish_files(old, at_start)
         else:
-            self.publish_records(old)
+            self.apply_shared_settings(old)
         for pattern, rule in changes(old.rules, settings.rules):
             self.api("PUT", f"rules/{quote(pattern, safe='')}", rule)
         for pattern in old.rules.keys() - settings.rules.keys():
@@ -223,9 +227,7 @@ class Site:
         elif (old.server, old.tenants) != (self.published.server, self.published.tenants):
             in_parallel(lambda node: self.command(node, "reload"), nodes)
 
-    def publish_records(self, old):
-        for name, tenant in changes(old.tenants, self.published.tenants):
-            self.api("PUT", f"tenants/{name}", tenant)
+    def apply_shared_settings(self, old):
         if old.server != self.published.server:
             replace_file(self.folder / "apply.yaml", json.dumps(self.published.server))
             # It fails if a busy node confirms too late. The second time, it only waits for that.

@@ -149,6 +149,12 @@ class RulesRequestRate(RequestRate):
 
 
 @promise
+class CommandRequestRate(RequestRate):
+    def enforce(self, settings, listener):
+        settings.rules[self.qualified] = {"max_request_rate": RATE}
+
+
+@promise
 class OwnersRequestRate(RequestRate):
     leaves_out = NO_OPERATOR
     concerns_whole_owner = True
@@ -191,3 +197,22 @@ class BodyLimit(Promise):
 
     def hold(self, node):
         yield Stream(self.visit, node, Fate.EITHER)
+
+
+@promise
+class CommandBodyLimit(BodyLimit):
+    """The lowest limit wins."""
+
+    def set_up(self, settings, listener):
+        self.add_rule(settings, max_body_bytes=1_000)
+
+    def enforce(self, settings, listener):
+        settings.rules[self.qualified] = {"max_body_bytes": 100}
+
+
+@promise
+class BodyLimitBesideCommand(BodyLimit):
+    """The operator's rule does not lift the owner's limit."""
+
+    def set_up(self, settings, listener):
+        settings.rules[self.qualified] = {"max_body_bytes": 1_000}
