@@ -4,15 +4,21 @@
 """
 
 import base64
+import contextlib
 import json
 import re
+import ssl
 import sys
 from pathlib import Path
+from urllib.parse import parse_qsl, urlsplit
 
 from guide import Guide, tokens_in
+from held_streams import Thief, raw, undisturbed
 from machines import DNS, ROUTER, Machine, eventually
 from promises import ACME_CLIENTS, DOMAIN, OFFICE, Promises, Visit, page, stream, tunnel
 from thefts import Thefts
+
+from support.logins import Provider, entry
 
 SITE = "mkdir -p site && echo Hello > site/index.html"
 
@@ -31,11 +37,13 @@ class Reader:
         self.expect = self.promises.make
         self.ada = self.laptop.add_user("ada")
         self.eve = self.laptop.add_user("eve")
-        for user in self.ada, self.eve:
+        self.dana = self.laptop.add_user("dana")
+        for user in self.ada, self.eve, self.dana:
             user.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; echo 'StrictHostKeyChecking no' > .ssh/config")
         key = self.ada.file(".ssh/id_ed25519.pub").read_text().strip()
         for account in self.first, self.device, self.customer, self.ada:
             account.run(f"mkdir -p .ssh; echo '{key}' > .ssh/authorized_keys")
+        self.customer.run(f"echo '{self.dana.file('.ssh/id_ed25519.pub').read_text().strip()}' >> .ssh/authorized_keys")
 
     # ---- Steps that several guides link to ----
 
@@ -64,6 +72,32 @@ class Reader:
         self.promises.probe_all()
         listing = guide.block("piko nodes list")
         eventually("all nodes are active", lambda: old.run(listing).count('"active"') == len(self.nodes))
+
+    def set_up_single_sign_on(self):
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(self.work / "ca.crt", self.work / "ca.key")
+        self.provider = Provider(host=ROUTER, tls=tls, address=(ROUTER, 0))
+        login = {"host": f"login.{DOMAIN}", "key_files": ["login.key"], "providers": [entry(self.provider)]}
+        self.first.file("login.yaml").write_text(json.dumps({"login": login}))
+        self.first.run("piko token key > login.key; piko server apply login.yaml")
+
+    def with_session(self, wanted, email):
+        """Logs a browser in, and returns the visit with its cookie."""
+        self.provider.claims = {"sub": email, "email": email, "email_verified": True}
+        cookies = {}
+        url = f"https://{wanted.host}/"
+        while "session" not in cookies.get(wanted.host, ""):
+            if url.startswith(self.provider.issuer):
+                url = self.provider.authorise(dict(parse_qsl(urlsplit(url).query)))
+            host, _, path = url.removeprefix("https://").partition("/")
+            visit = Visit(host, f"/{path}", {"Accept": "text/html", "Cookie": cookies.get(host, "")}, wanted.source)
+            with contextlib.closing(visit.send(self.first, self.promises.trust)) as connection:
+                answer = connection.getresponse()
+                assert answer.status == 302, (url, answer.status, answer.read())
+            if lines := answer.headers.get_all("set-cookie"):
+                cookies[host] = "; ".join(line.partition(";")[0] for line in lines)
+            url = answer.headers["location"]
+        return wanted.sending({"Cookie": cookies[wanted.host]})
 
     def requests_of_acme(self):
         return json.loads(self.nodes[0].run("piko tenants usage acme"))["requests"]
@@ -207,14 +241,50 @@ class Reader:
         server.run(guide.block("tenants put acme --domain"))
         server.send("agent.token", self.customer)
         terminals = self.customer.follow(guide.block("http web"))
-        agent, client = server.run("cat agent.token client.token").split()
+        agent = server.run("cat agent.token")
+        make_token, request = guide.block("tenants list").split("\n", 1)
+        client = server.run(f"{make_token}; echo $TOKEN | tee client.token")
         self.expect("acme's client", page("web.acme").holding(client), 200)
-        assert "Hello" in server.run(guide.block("tenants list"))
-        share, connect = guide.block("tcp db").splitlines()
-        terminals += [self.customer.start(share), server.start(connect)]
-        server.await_output("curl -fsS localhost:15432", "Hello")
+        assert "Hello" in server.run(f"TOKEN={client}; {request}")
+        terminals += self.customer.follow(guide.block("tcp db"))
+        return agent, client, terminals
 
-        server.run(guide.block("acme.yaml"))
+    def let_staff_in(self, guide, client):
+        server, dana = self.first, self.dana
+        [invite] = tokens_in(server.run(guide.block("invite dana")))
+        dana.run(Guide("laptop").block("piko login").replace("TOKEN", invite))
+        database = stream("db").coming_from(ACME_CLIENTS)
+        self.expect("dana at acme's database", database.holding(invite, "acme"), 101)
+        self.expect("dana at ada's database", stream("ada-db").holding(invite), 401)
+        status, connect = guide.block("piko status").splitlines()
+        dana.await_output(status, "acme/box-ssh")
+        # Ada's piko connect has that port of the laptop.
+        forward = dana.start(connect.replace("15432", "15433"))
+        assert dana.run("curl -fsS localhost:15433") == "Hello"
+        assert dana.run(guide.block("ProxyCommand") + " hostname") == "customer"
+
+        web = page("web.acme").coming_from(ACME_CLIENTS)
+        self.set_up_single_sign_on()
+        server.run(guide.block("--token-or-user"))
+        self.expect("a browser at acme", web.sending({"Accept": "text/html"}), 302)
+        browser = self.with_session(web, guide.prose("dana@example.com"))
+        self.expect("dana's browser", browser, 200)
+        self.promises.probe_all()
+
+        session = Thief(self.promises, "dana at acme's database", raw(database.holding(invite, "acme")))
+        with undisturbed(self.promises, database.holding(client, "acme")):
+            self.second.run(guide.block("users revoke"))
+            session.assert_locked_out()
+        self.expect("dana's browser", browser, 401)
+        forward.close()
+
+        questions = guide.block("--visits")
+        self.second.await_output("piko events acme --visits", "acme/box-ssh")
+        assert "user dana" in self.second.run(questions)
+        assert "acme/db" in self.second.file("dana.csv").read_text()
+
+    def restrict_acme(self, guide, agent, client):
+        self.first.run(guide.block("acme.yaml"))
         web = page("web.acme").coming_from(ACME_CLIENTS)
         database = stream("db").coming_from(ACME_CLIENTS)
         self.expect("acme's client from another address", page("web.acme").holding(client), 403)
@@ -225,7 +295,6 @@ class Reader:
         self.expect("acme's agent as a client", web.holding(agent), 401)
         self.expect("ada at acme's database", database.holding(self.ada_token, "acme"), 401)
         self.expect("acme at ada's database", stream("ada-db").holding(client), 401)
-        return agent, client, terminals
 
     def serve_customers(self):
         guide = Guide("customers")
@@ -233,6 +302,8 @@ class Reader:
         self.customer.install(Guide("fleet").block("apt install"))
         self.customer.start(web_service(5432))
         agent, client, terminals = self.add_acme(guide)
+        self.let_staff_in(guide, client)
+        self.restrict_acme(guide, agent, client)
         self.second.run(guide.block("tenants usage"))
         assert "acme" in self.second.file("usage.csv").read_text()
         self.promises.probe_all()
@@ -245,7 +316,8 @@ class Reader:
         again = Guide("customers")
         for block in again.left:
             block.text = block.text.replace("berlin", "paris")
-        self.add_acme(again)
+        later_agent, later_client, _ = self.add_acme(again)
+        self.restrict_acme(again, later_agent, later_client)
         self.expect("the removed tenant's client", page("web.acme").coming_from(ACME_CLIENTS).holding(client), 401)
         self.expect("the removed tenant's agent", tunnel("probe").coming_from(OFFICE).holding(agent, "acme"), 401)
 
@@ -276,11 +348,17 @@ class Reader:
             return guide.block(words).replace("$DEVICE", stolen)
 
         assert stolen in self.second.run(guide.block("fleet list"))
+        server.run(about_the_device("fleet name"))
+        self.second.await_output("piko fleet show berlin-1", stolen)
         server.run(guide.block("--reach"))
         self.expect("ada at the device that gets stolen", stream(f"{stolen}-ssh").holding(self.ada_token), 101)
         assert self.ada.run(about_the_device("ProxyCommand") + " hostname") == "device"
         self.ada.start(about_the_device("8080"))
         assert self.ada.run("curl -fsS localhost:8080") == "Hello"
+        server.run(guide.block("--token-or-user"))
+        self.expect("a browser at a device", page(kept).sending({"Accept": "text/html"}), 302)
+        browser = self.with_session(page(kept), "ada@example.com")
+        eventually("ada's browser reaches a device", lambda: browser.status(self.second, self.promises.trust) == 200)
         self.second.run(about_the_device("fleet apply"))
         for name in kept, f"{kept}-api":
             self.expect(f"ada at {name}", page(name).holding(self.ada_token), 200)
@@ -288,10 +366,42 @@ class Reader:
         self.expect("bob at a device's ssh", stream(f"{kept}-ssh").holding(self.bob_token), 401)
         self.expect("ada's tunnel for a device's name", tunnel(kept).holding(self.ada_token), 401)
 
+        self.update_the_agents(guide, stolen)
         self.second.run(about_the_device("fleet revoke"))
         self.expect("ada at the device that gets stolen", stream(f"{stolen}-ssh").holding(self.ada_token), 502)
         self.assert_thief_is_refused()
         guide.assert_followed()
+
+    def update_the_agents(self, guide, name):
+        """A device believes the signed name, so a copy of the installed program passes for a newer one."""
+        server, signer = self.first, self.ada
+        signer.run(guide.block("genpkey"))
+        install = guide.block("install -m")
+        for machine in self.device, self.customer:
+            signer.send("update-keys.pem", machine)
+            machine.run(install)
+        program = "piko-agent-99.0.0-linux-" + signer.run("dpkg --print-architecture")
+        signer.run(f'cp "$(command -v piko-agent)" {program}; {{ echo "piko-agent-update $(date +%s) URL"; sha256sum {program}; }} > update')
+        signer.run(guide.block("pkeyutl"))
+        server.run("mkdir programs")
+        for file in guide.prose("update"), guide.prose("update.sig"), f"{guide.prose('programs')}/{program}":
+            signer.send(file, server)
+        login, share = guide.block("invite updates").splitlines()
+        server.run(login)
+        downloads = server.start(share, ready=f"https://updates.{DOMAIN}")
+
+        def runs_update(machine):
+            return "/update/" in machine.run("readlink /proc/$(systemctl show --property MainPID --value piko-agent)/exe")
+
+        update, revert = guide.block("fleet update").splitlines()
+        done = server.attempt(f"{update} --trial 3s")
+        # The image's first name is offline for ever.
+        assert done.returncode == 1 and self.original in done.stdout + done.stderr, done.stdout + done.stderr
+        assert runs_update(self.device) and runs_update(self.customer), done.stdout + done.stderr
+        server.run(revert.replace("$DEVICE", name))
+        assert not runs_update(self.device)
+        downloads.close()
+        server.run("piko logout")
 
     def assert_thief_is_refused(self):
         """With the stolen device's own key, and with a new key and its enrolment token."""

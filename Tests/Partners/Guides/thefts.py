@@ -1,16 +1,11 @@
 """Follows docs/theft.md on the cluster that the guides have built."""
 
-import contextlib
 import json
-import ssl
-from urllib.parse import parse_qsl, urlsplit
 
 from guide import Guide, tokens_in
 from held_streams import Thief, raw, undisturbed
-from machines import ROUTER, eventually
-from promises import ACME_CLIENTS, DOMAIN, OFFICE, WEBSOCKET, Visit, page, stream, tunnel
-
-from support.logins import Provider, entry
+from machines import eventually
+from promises import ACME_CLIENTS, DOMAIN, OFFICE, WEBSOCKET, page, stream, tunnel
 
 WEB_TERMINAL = """
 import http.server
@@ -36,12 +31,7 @@ class Thefts:
         reader = self.reader
         reader.join(reader.second, Guide("cluster"))
         reader.dns.publish(reader.nodes)
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(reader.work / "ca.crt", reader.work / "ca.key")
-        self.provider = Provider(host=ROUTER, tls=tls, address=(ROUTER, 0))
-        login = {"host": f"login.{DOMAIN}", "key_files": ["login.key"], "providers": [entry(self.provider)]}
-        self.server.file("login.yaml").write_text(json.dumps({"login": login}))
-        self.server.run("piko token key > login.key; piko server apply login.yaml; piko rules add bob-shell --allow-domain example.com")
+        self.server.run("piko rules add bob-shell --allow-domain example.com")
 
         self.bob = reader.laptop.add_user("bob")
         self.log_in(self.bob, reader.bob_token)
@@ -58,21 +48,7 @@ class Thefts:
 
     def browser_of_ada(self):
         """Logs in, and returns her request for a WebSocket."""
-        cookies = {}
-        terminal = page("bob-shell")
-        url = f"https://{terminal.host}/"
-        while "session" not in cookies.get(terminal.host, ""):
-            if url.startswith(self.provider.issuer):
-                url = self.provider.authorise(dict(parse_qsl(urlsplit(url).query)))
-            host, _, path = url.removeprefix("https://").partition("/")
-            visit = Visit(host, f"/{path}", {"Accept": "text/html", "Cookie": cookies.get(host, "")})
-            with contextlib.closing(visit.send(self.server, self.promises.trust)) as connection:
-                answer = connection.getresponse()
-                assert answer.status == 302, (url, answer.status, answer.read())
-            if lines := answer.headers.get_all("set-cookie"):
-                cookies[host] = "; ".join(line.partition(";")[0] for line in lines)
-            url = answer.headers["location"]
-        return terminal.sending({**WEBSOCKET, "Cookie": cookies[terminal.host]})
+        return self.reader.with_session(page("bob-shell"), "ada@example.com").sending(WEBSOCKET)
 
     def ada_at(self, endpoint):
         return stream(endpoint).holding(self.reader.ada_token)
@@ -141,6 +117,7 @@ class Thefts:
         reader = self.reader
         addresses = f"s|203.0.113.0/24|&, {reader.device.address}|; s|198.51.100.0/24|&, {reader.laptop.address}|"
         self.server.run(f"sed -i '{addresses}' acme.yaml; piko tenants put acme acme.yaml")
+        self.server.run("piko users change ada --reach 'pump-*,acme/pump-*'")
         self.erase_the_device(self.server.run("piko tenants token acme --fleet pump"))
         reader.device.run("sed -i 's/^connect: {/&tenant_id: acme, /' /etc/piko/agent.yaml; systemctl start piko-agent")
 
@@ -154,13 +131,12 @@ class Thefts:
     def copy_enrolment_tokens(self):
         reader = self.reader
         copy = self.guide.block("ProxyCommand")
-        for file in "enrol.token", "acme-enrol.token", "client.token":
+        for file in "enrol.token", "acme-enrol.token":
             self.server.send(file, reader.ada)
         self.expect("ada at her device", self.ada_at(f"{reader.kept}-ssh"), 101)
         reader.ada.run(copy.replace("$DEVICE", reader.kept))
         self.promises.probe("acme at its device")
-        flags = f"--stdio --connect.url https://forward.{DOMAIN} --connect.tenant-id acme --connect.token-file client.token"
-        reader.ada.run(copy.replace("$DEVICE", self.acme_device).replace("--stdio", flags).replace("< enrol", "< acme-enrol"))
+        reader.ada.run(copy.replace("$DEVICE", self.acme_device).replace("%h", self.guide.prose("acme/%h")).replace("< enrol", "< acme-enrol"))
 
     def enrol_a_thief(self):
         self.bob.file("thief.token").write_text(self.server.run("piko fleet key --prefix pump"))
