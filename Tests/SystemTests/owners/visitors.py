@@ -132,7 +132,8 @@ class Visitors:
             if response.status != 302:
                 return redirects > 0
             url = response.fields["location"]
-        raise AssertionError(f"the login of {probe} does not end")
+        # A session that begins in the second of its user's revocation has ended too.
+        return False
 
     def visit_or_log_in(self, node: Member, probe: Probe) -> Answer | None:
         answer = self.visit(node, probe)

@@ -24,8 +24,11 @@ REPORTING = re.compile(r"(at \S+ )?(apply \{|piko rules |(PUT|PATCH) tenants/)")
 
 
 def admits_address(way: Any, source: str) -> bool:
-    lists = [(guard["allow_ip"] or [source], guard["deny_ip"]) for guard in way["guards"]]
-    return way["state"] != "closed" and all(source in allowed and source not in denied for allowed, denied in lists)
+    def passes(guard: Any) -> bool:
+        is_allowed = not guard["allow_ip"] or source in guard["allow_ip"] or "0.0.0.0/0" in guard["allow_ip"]
+        return is_allowed and source not in guard["deny_ip"]
+
+    return way["state"] != "closed" and all(map(passes, way["guards"]))
 
 
 def forecast(said: Any, door: Door) -> str | None:
