@@ -359,6 +359,9 @@ class Reader:
         self.expect("a browser at a device", page(kept).sending({"Accept": "text/html"}), 302)
         browser = self.with_session(page(kept), "ada@example.com")
         eventually("ada's browser reaches a device", lambda: browser.status(self.second, self.promises.trust) == 200)
+        # The steps for a stolen laptop are longer for a user without an address.
+        server.run("piko users change ada --email ''")
+        eventually("ada's browser is refused", lambda: browser.status(self.second, self.promises.trust) == 403)
         self.second.run(about_the_device("fleet apply"))
         for name in kept, f"{kept}-api":
             self.expect(f"ada at {name}", page(name).holding(self.ada_token), 200)
