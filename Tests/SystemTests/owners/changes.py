@@ -294,7 +294,11 @@ class Changes:
     def add_guard(self, node: Member, pattern: str, guard: Effect) -> None:
         outcome = self.site.command(node, "rules", "add", pattern, *RULE_FLAGS[guard])
         named = [tenant for tenant in self.model.living() if tenant.tenant and pattern.lower().startswith(tenant.word.lower())]
-        if len({tenant.name for tenant in named}) < 2:
+        admits_only_tokens = any(old.pattern.lower() == pattern.lower() and old.effect is Effect.TOKEN for old in self.model.guards)
+        if guard is Effect.TOKEN_OR_USER and admits_only_tokens:
+            if outcome:
+                self.violations.append(Violation(4, "rules add widens a rule", pattern))
+        elif len({tenant.name for tenant in named}) < 2:
             self.expect(outcome)
         elif outcome and len({listener.owner.name for listener in self.agents.connected(named)}) > 1:
             self.violations.append(Violation(2, "one tenant's rule changes another's", pattern))
