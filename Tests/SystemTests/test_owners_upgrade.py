@@ -1,6 +1,7 @@
 """A cluster of the previous release with every kind of owner. The model test's probes show that each credential and guard keeps working."""
 
 import shutil
+import time
 
 import pytest
 
@@ -15,6 +16,7 @@ from support.load import Load
 from support.releases import PREVIOUS, build_of, built
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
+IDLE_SECONDS = 10
 
 
 class Cluster(Steps):
@@ -89,41 +91,85 @@ def start_load(nodes, program, service):
     return Visits(nodes, f"load.{DOMAIN}", "POST", b"x" * 1_000, clients=3)
 
 
-def test_it_upgrades_node_by_node_under_load(cluster, program, service):
+def switch_under_load(cluster, load, build):
     nodes = cluster.site.nodes
     before = cluster.own_visits()
+    for node in nodes:
+        cluster.upgrade(node, build)
+        assert cluster.own_visits() == before
+        load.more(30)
+        # Each version must follow the other's writes.
+        for writer, is_public in (nodes[0], False), (nodes[2], True):
+            assert cluster.changes.set(writer, cluster.shop, {"public": is_public})
+            cluster.check()
+
+
+def test_it_upgrades_goes_back_and_upgrades_again_under_load(cluster, program, service):
+    nodes = cluster.site.nodes
     with start_load(nodes, program, service) as load:
-        for node in nodes:
-            cluster.upgrade(node)
-            assert cluster.own_visits() == before
-            load.more(30)
-            # Each version must follow the other's writes.
-            for writer, is_public in (nodes[0], False), (nodes[2], True):
-                assert cluster.changes.set(writer, cluster.shop, {"public": is_public})
-                cluster.check()
-    cluster.add_guard("shop/web", Effect.OFFICE_ONLY, removes_oldest=False)
+        switch_under_load(cluster, load, BIN)
+        assert cluster.changes.add(nodes[0], Kind.USER, "kim")
+        assert cluster.changes.add(nodes[1], Kind.TENANT, "gamma")
+        cluster.changes.reset(nodes[2], cluster.ada)
+        cluster.add_guard("gamma/web", Effect.OFFICE_ONLY, removes_oldest=False)
+        switch_under_load(cluster, load, built(PREVIOUS))
+        switch_under_load(cluster, load, BIN)
+    before = cluster.own_visits()
     cluster.restart()
     cluster.check()
+    assert cluster.own_visits() == before
 
 
-def test_it_goes_back_under_load_with_what_this_build_stored(cluster, program, service, monkeypatch):
+def test_the_previous_release_starts_on_what_this_build_stored(cluster, monkeypatch):
     nodes = cluster.site.nodes
     for node in nodes:
         cluster.upgrade(node)
     assert cluster.changes.add(nodes[0], Kind.USER, "kim")
-    assert cluster.changes.add(nodes[1], Kind.TENANT, "gamma")
-    cluster.changes.reset(nodes[2], cluster.ada)
+    cluster.changes.replace_keys(nodes[1], cluster.acme)
     cluster.add_guard("shop/web", Effect.OFFICE_ONLY, removes_oldest=False)
     before = cluster.own_visits()
-    with start_load(nodes, program, service) as load:
-        for node in nodes:
-            cluster.upgrade(node, built(PREVIOUS))
-            assert cluster.own_visits() == before
-            load.more(30)
+    for node in nodes:
+        cluster.stop(node)
     monkeypatch.setattr("support.joined.BIN", built(PREVIOUS))
     cluster.restart()
     cluster.check()
     assert cluster.own_visits() == before
+
+
+def assert_idle(nodes):
+    """Every write changes the digest, even one that repeats a value."""
+
+    def digests():
+        return {node.status("records")["digest"] for node in nodes}
+
+    def stays_the_same():
+        first, end = digests(), time.monotonic() + IDLE_SECONDS
+        while len(first) == 1 and digests() == first:
+            if time.monotonic() > end:
+                return True
+            time.sleep(0.1)
+        return False
+
+    # A repair may follow the last change.
+    wait_until(stays_the_same, DEADLINE, "records that stay the same")
+
+
+def test_a_mixed_cluster_writes_no_record_while_it_is_idle(cluster):
+    """Two versions that repair each other's records would never stop."""
+    nodes, changes = cluster.site.nodes, cluster.changes
+    cluster.upgrade(nodes[0])
+    assert_idle(nodes)
+    for writer, pattern, is_public in (nodes[2], "bob-web", False), (nodes[0], "shop/web", True):
+        changes.apply_rules(writer, [*cluster.model.lists["applied"], changes.new_rule(pattern, Effect.TOKEN)])
+        assert changes.set(writer, cluster.shop, {"public": is_public})
+        assert_idle(nodes)
+    cluster.upgrade(nodes[1])
+    changes.remove_guards(nodes[0], "beta/web")
+    assert_idle(nodes)
+    changes.add_guard(nodes[0], "beta/web", Effect.OFFICE_ONLY)
+    assert_idle(nodes)
+    assert "REFUSED" not in str(cluster.site.history), cluster.site.history
+    cluster.check()
 
 
 def test_its_backup_restores(cluster):

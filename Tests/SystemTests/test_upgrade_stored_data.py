@@ -71,3 +71,6 @@ def test_every_finished_release_has_a_folder():
     assert "0.1.0" in versions
     unfinished = re.search(r'"([\d.]+)"', (ROOT / "Sources/Base/BuildInfo.swift").read_text())[1]
     assert set(versions) - set(FOLDERS) <= {unfinished}
+    for version in set(versions) & set(FOLDERS):
+        assert FACTS[version]["openings"], version
+        assert FACTS[version].get("exchanges") or not FACTS[version].get("devices"), version
