@@ -128,10 +128,10 @@ def test_the_previous_release_starts_on_what_this_build_stored(cluster, monkeypa
     cluster.changes.replace_keys(nodes[1], cluster.acme)
     cluster.add_guard("shop/web", Effect.OFFICE_ONLY, removes_oldest=False)
     before = cluster.own_visits()
+    monkeypatch.setattr("support.joined.BIN", built(PREVIOUS))
     for node in nodes:
         cluster.stop(node)
-    monkeypatch.setattr("support.joined.BIN", built(PREVIOUS))
-    cluster.restart()
+        cluster.site.start(node)
     cluster.check()
     assert cluster.own_visits() == before
 
