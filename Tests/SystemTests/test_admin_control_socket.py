@@ -43,7 +43,7 @@ def answering(path: Path, answer: str, user: int | None = None) -> Iterator[None
         yield
 
 
-def test_only_a_stopped_or_older_server_leads_to_the_old_kind_of_invite(tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_only_a_stopped_server_leads_to_the_old_kind_of_invite(tmp_path_factory: pytest.TempPathFactory) -> None:
     folder = tmp_path_factory.mktemp("invite")
     node = Member(folder)
     running = node.run_invite("ada")
@@ -56,8 +56,6 @@ def test_only_a_stopped_or_older_server_leads_to_the_old_kind_of_invite(tmp_path
         assert (done.returncode, done.stdout) == (1, "") and not (node.state / "invites/bob").exists()
     with answering(folder / "s", ""):
         assert node.run_invite("--revoke", "ada").returncode == 1 and "ada-" in (node.state / "revoked.yaml").read_text()
-    with answering(folder / "s", json.dumps({"error": 'unknown command "invite"'})):
-        assert "old kind" in node.run_invite("older").stderr
     assert "old kind" in node.run_invite("crashed").stderr
 
 

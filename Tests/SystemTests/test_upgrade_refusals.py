@@ -84,7 +84,7 @@ def test_a_worker_that_is_too_old_refuses_the_upgrade(machines, tmp_path):
         int main(int count, char **words) {{
             (void)count;
             ssize_t size = pread(3, state, sizeof state - 1, 0);
-            char *number = strstr(state, "\"features\":") + strlen("\"features\":");
+            char *number = strstr(state + 16 /* the header */, "\"features\":") + strlen("\"features\":");
             memset(number, ' ', strspn(number, "-0123456789"));
             *number = '0';
             if (dup2(memfd_create("state", 0), 3) != 3 || pwrite(3, state, size, 0) != size) return 9;
@@ -144,13 +144,13 @@ def test_a_node_that_starts_beside_an_old_one_serves_nobody(machines, old, folde
 def test_a_command_changes_nothing_at_an_old_server(machines, old, tmp_path):
     node = found_old(machines, old)
     key = subprocess.check_output([old / "piko", "server", "admin-key", "test", *node.control], text=True, timeout=DEADLINE).strip()
-    port = ["--server.url", "http://{}:{}".format(*address_of(node.ready["admin_addr"])), "--server.token", key]
+    port = ["--server.url", "http://{}:{}".format(*address_of(node.ready["admin_addr"]))]
     (tmp_path / "shared.yaml").write_text("proxy: {timeout: 5s}")
     digest = node.status("records")["digest"]
     both = f"the server runs version {TOO_OLD}, and this command has {OWN}, so nothing has changed; upgrade the server to {PREVIOUS} first"
-    for way in node.control, port:
+    for way, environment in (node.control, {}), (port, {"PIKO_ADMIN_KEY": key}):
         for line in "rules remove private", "users invite ada", "tenants put acme":
-            assert_refused(piko(*line.split(), *way), both)
+            assert_refused(piko(*line.split(), *way, environment=environment), both)
     for line in "drain", "reload", "new-keys --yes", f"apply {tmp_path}/shared.yaml":
         assert_refused(node.run("server", *line.split()), both)
     assert_refused(piko("server", "invite", "ada", "--server.state-dir", node.state), both)
@@ -178,8 +178,8 @@ def test_a_folder_that_is_too_new_stays_untouched(machines):
     needs = f"{node.state} needs Piko {NEXT} or later, and this is {OWN}; upgrade this machine, or restore an earlier backup"
     server = node.launch(RIGHT, join="a").server
     assert server.wait() != 0 and needs in server.log, server.tail()
-    for command in ["check"], ["invite", "ada"]:
-        assert_refused(piko("server", *command, "--server.state-dir", node.state), needs)
+    assert_refused(piko("server", "check", *server.arguments[2:]), needs)
+    assert_refused(piko("server", "invite", "ada", "--server.state-dir", node.state), needs)
     assert contents(node.state) == before
 
     # A rollback from the next release meets this one.
