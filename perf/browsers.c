@@ -1,6 +1,6 @@
 // The load of `perf/run production` and `deployed`: TLS connections and a browser's headers.
 //
-//     browsers [ADDRESS:]PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
+//     browsers [ADDRESS:]PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN [COOKIE [AUTHORIZATION]]]
 //
 // KIND is http1 or http2, with kept connections, one request at a time on each, and responses of 4 KiB. These are variants:
 //   pages     runs 8 streams on each HTTP/2 connection, all to the endpoint of its SNI
@@ -32,7 +32,7 @@
 
 enum { BODY_BYTES = 4096, INPUT_BYTES = 32768, HEADER_COUNT = 9, LATENCIES_MAX = 1 << 22, FRAME_HEAD = 9 };
 enum { LARGE_BYTES = 1 << 20, LARGE_EVERY = 50, PAGE_STREAMS = 8, OUTPUT_BYTES = 4096 };
-enum { COOKIE_HEADER = 5, LONG_COOKIE_BYTES = 330 };
+enum { COOKIE_HEADER = 5, TOKEN_HEADER = 8, LONG_COOKIE_BYTES = 330 };
 enum { DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW_UPDATE = 8 };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
 static const double WARMUP_SECONDS_MAX = 0.3, WARMUP_SHARE = 0.3;
@@ -73,7 +73,7 @@ static const char *prefix = "e", *domain = "example", *http2_path = "/bytes/4096
 static struct sockaddr_in server;
 static int poller, endpoints, connections, streams, rate, under_way;
 static struct client *clients;
-static char header_lines[1024];
+static char header_lines[2048];
 static float latencies[LATENCIES_MAX];
 static size_t measured, timed, total;
 
@@ -122,7 +122,7 @@ static uint8_t *put_text(uint8_t *at, const char *text) {
 
 // Like a browser, the first request puts its headers into the HPACK table and later requests refer to them.
 static void queue_http2(struct client *client, uint32_t stream) {
-    uint8_t block[1024] = {0x82, 0x87, 0x04};
+    uint8_t block[2048] = {0x82, 0x87, 0x04};
     uint8_t *at = put_text(block + 3, http2_path);
     *at++ = 0x01;
     at = put_text(at, client->host);
@@ -379,13 +379,18 @@ static struct sockaddr_in read_address(char *text) {
 }
 
 int main(int count, char **words) {
-    bool has_domain = count == 9 || count == 10;
+    bool has_domain = count >= 9 && count <= 11;
     require(count == 7 || has_domain,
-            "usage: browsers [ADDRESS:]PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN [COOKIE]]");
+            "usage: browsers [ADDRESS:]PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN [COOKIE [AUTHORIZATION]]]");
     if (has_domain) {
         prefix = words[7];
         domain = words[8];
-        headers[COOKIE_HEADER][1] = long_cookie(count == 10 ? words[9] : "");
+        headers[COOKIE_HEADER][1] = long_cookie(count >= 10 ? words[9] : "");
+    }
+    if (count == 11) {
+        require(strlen(words[10]) < 800, "AUTHORIZATION is too long");
+        headers[TOKEN_HEADER][0] = "x-piko-authorization";
+        headers[TOKEN_HEADER][1] = words[10];
     }
     bool is_slow = strcmp(words[2], "slow") == 0;
     if (is_slow) http2_path = "/slow/bytes/4096";

@@ -136,9 +136,15 @@ enum ControlCommand {
         return try questioner.call(line(command, members), at: path)
     }
 
+    /// Names the account that runs this command, for the audit log.
+    static var author: [JSONMember] {
+        let names = ["SUDO_USER", "USER"].compactMap { ProgramEnvironment.variables[$0] }.filter { !$0.isEmpty }
+        return names.prefix(1).map { JSONMember("author", .string($0)) }
+    }
+
     private static func line(_ command: String, _ members: [JSONMember]) -> [UInt8] {
         var question = ByteBuffer()
-        JSONValue.object([JSONMember("command", .string(command))] + members).write(into: &question)
+        JSONValue.object([JSONMember("command", .string(command))] + members + author).write(into: &question)
         question.append(UInt8(ascii: "\n"))
         return [UInt8](copying: question.span)
     }

@@ -4,7 +4,7 @@
 import PikoBase
 import PikoMemory
 
-/// The fields that this build knows. The raw value (0 to 63) is both the field's tag and its feature bit. Never reuse one.
+/// The fields that this build knows. The raw value (0 to 63) is both the field's tag and its feature bit. Never reuse one, nor 47.
 public enum ControlField: UInt8, CaseIterable, Sendable {
     /// The feature bits of the sender (in `hello`) or of the other worker (in `sibling`).
     case features = 0
@@ -62,10 +62,10 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case users = 44
     /// Lines of `GuardList`s, in `users`.
     case guards = 45
-    /// In `users`, from a worker: the ID of a user whose client it has admitted.
-    case userSeen = 47
     /// In `unregister`: an `OutageCause`, a space and the agent's address.
     case tunnelEnd = 48
+    /// `VisitReport`s, in `users` from a worker.
+    case visits = 49
 }
 
 /// The fields that a process has announced.

@@ -97,7 +97,7 @@ public enum ControlMessage: Equatable, Sendable {
     case hostRoutes([String])
     /// Its field `leases` changes the worker's table. Only for workers that know that field.
     case leases
-    /// Its field `users` changes the worker's table. Only for workers that know that field. A worker sends it with `userSeen`.
+    /// Its field `users` changes the worker's table. Only for workers that know that field. A worker sends it with `visits`.
     case users
     /// In both directions, with the field `login`.
     case login

@@ -16,8 +16,7 @@ public enum FeatureRequest: Equatable, Sendable {
     case spendProof(request: UInt64, digest: UInt64, time: Instant)
     /// A report with the same number answers it.
     case api(request: UInt64, APICall)
-    /// A client has used a token of the user with this ID.
-    case userSeen(UInt64)
+    case visits([VisitReport])
 }
 
 /// From the supervisor to a worker.

@@ -79,9 +79,7 @@ extension FeatureRequest {
         case .login:
             guard let question = LoginQuestion(lines: fields.lines(.login)) else { return nil }
             self = .login(question)
-        case .users:
-            guard let user = fields.lines(.userSeen).first.flatMap({ UInt64($0) }) else { return nil }
-            self = .userSeen(user)
+        case .users where fields.has(.visits): self = .visits(fields.lines(.visits).compactMap(VisitReport.init(line:)))
         case .apiCall:
             guard let request = APICall.request(fields) else { return nil }
             self = request
@@ -104,7 +102,7 @@ extension FeatureRequest {
         case .offers(let lines): ControlFields.pages(.offers, lines: lines.map(\.text)).map { ControlPacket(.offers, $0) }
         case .login(let question): [ControlPacket(.login, ControlFields(.login, line: question.text))]
         case .api(let request, let call): [call.packet(number: request)]
-        case .userSeen(let user): [ControlPacket(.users, ControlFields(.userSeen, line: "\(user)"))]
+        case .visits(let reports): ControlFields.pages(.visits, lines: reports.map(\.line)).map { ControlPacket(.users, $0) }
         case .inventory(let updates):
             ControlFields.pages(.inventory, lines: updates.map(\.text)).map {
                 ControlPacket(.reportRequest(request: 0, path: fleetPath), $0)

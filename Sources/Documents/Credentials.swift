@@ -70,6 +70,7 @@ package struct AdminKeyDocument: Document {
     package var name = ""
     package var id = ""
     package var created: DateTime?
+    package var createdBy: String?
     package var expires: DateTime?
 
     package init() {}
@@ -78,6 +79,7 @@ package struct AdminKeyDocument: Document {
         fields.map("name", &name)
         fields.map("id", &id, "Tells apart the keys of one name.")
         fields.map("created", &created)
+        fields.optional("created_by", &createdBy, "The account that ran the command, if it named one.")
         fields.map("expires", &expires)
     }
 }

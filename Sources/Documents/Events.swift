@@ -8,6 +8,7 @@ package struct EventDocument: Document, Sendable {
     package var id = ""
     package var time = DateTime(unixSeconds: 0)
     package var subject = ""
+    package var alias: String?
     package var kind = Kind.problem
     package var cause = ""
     package var detail = ""
@@ -20,6 +21,7 @@ package struct EventDocument: Document, Sendable {
         fields.map("id", &id, "Later events have larger IDs, compared as text.")
         fields.map("time", &time)
         fields.map("subject", &subject, "An endpoint, a node, or the object of a change.")
+        fields.optional("alias", &alias, "The subject with its device's present alias.")
         fields.map("event", &kind)
         fields.map("cause", &cause, "A word for programs. For a change, the action in the audit log.")
         fields.map("detail", &detail)

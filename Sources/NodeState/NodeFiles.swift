@@ -8,6 +8,10 @@ package enum NodeFiles {
     package static let ruleMark = "records.guarded"
     /// Names the server's configuration file in the pods of a release that begins with a backup.
     package static let restoreVariable = "PIKO_RESTORE_CONFIG"
-    /// A folder.
+    /// Folders with numbered files of lines. A line's second field is its share.
     package static let events = "events"
+    package static let visits = "visits"
+    package static let logPrefix = "log1-"
+    package static let logBytesMax = 4 << 20
+    package static let auditShare = "!audit"
 }

@@ -40,6 +40,9 @@ final class SupervisorLink {
         }
     }
 
+    /// Whether so many messages wait that those which can be put off should be.
+    var isBehind: Bool { output.waitingCount > 64 }
+
     /// Sends a feature's request, if the supervisor understands it.
     func send(_ request: FeatureRequest) {
         for packet in request.packets where packet.isUnderstood(by: features) { send(packet.message, fields: packet.fields) }

@@ -40,6 +40,8 @@ REPORTED = {
     "invite-terms": PLAIN,
     "events/conditions1": PLAIN,
     "events/log*": ["zeroed", "unreadable"],
+    "visits/open1": PLAIN,
+    "visits/log*": ["zeroed", "unreadable"],
 }
 # The records have the same contents, or the node works them out again.
 COPIES = {

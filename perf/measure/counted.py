@@ -1,13 +1,14 @@
 """A node and an agent that run under callgrind."""
 
 import ssl
+import subprocess
 from argparse import Namespace
 from contextlib import closing
 from http.client import HTTPSConnection
 from pathlib import Path
 
 from . import callgrind, loads, peer_tls
-from .deployment import DOMAIN, Deployment, hosts
+from .deployment import DOMAIN, Deployment, hosts, printed_words
 from .processes import Program
 from .production import Figures
 from .systems import Bench, System
@@ -15,12 +16,15 @@ from .systems import Bench, System
 SECONDS = 2
 # These open the data connections, whose handshakes must not count.
 WARM_REQUESTS = 4_000
+# What the visitors of a system send, if they have a name.
+AUTHORIZATIONS: dict[System, str] = {}
 
 
 class Counted(Deployment):
-    def __init__(self, *callgrind_flags: str, affinity: str = "off") -> None:
+    def __init__(self, *callgrind_flags: str, affinity: str = "off", is_named: bool = False) -> None:
         super().__init__(Namespace(workers=1))
         self.affinity = affinity
+        self.is_named = is_named
         self.replicas = 1 if affinity == "off" else 2
         self.flags = ["--instr-atstart=no", "--trace-children=yes", "--trace-children-skip=*/piko", *callgrind_flags]
 
@@ -34,7 +38,18 @@ class Counted(Deployment):
         # Valgrind makes system calls that a worker may not.
         server, state, port = self.start_first_node(bench, "--server.seccomp=false", "--proxy.affinity", self.affinity)
         agent = self.start_agent(bench, "ada", state, f"https://127.0.0.1:{port}")
-        return System("piko-default", port, {"server": server, "agent": agent}, "https")
+        system = System("piko-default", port, {"server": server, "agent": agent}, "https")
+        if self.is_named:
+            AUTHORIZATIONS[system] = demand_user(bench, state)
+        return system
+
+
+def demand_user(bench: Bench, state: Path) -> str:
+    """Closes Ada's endpoints to anonymous visitors, and returns Bob's credential for them."""
+    control = ["--server.control-socket", state.with_suffix(".sock")]
+    subprocess.run([bench.binaries / "piko", "rules", "add", "ada-*", "--require-token", *control], check=True, capture_output=True)
+    words = printed_words(bench, "invite", "bob", "--reach", "ada-*", "--server.state-dir", state)
+    return "Bearer " + words[words.index("--token") + 1].partition("~")[2]
 
 
 def counted_pids(system: System) -> dict[str, int]:
@@ -54,8 +69,9 @@ def affinity_cookie(bench: Bench, system: System) -> str:
         return connection.getresponse().getheader("Set-Cookie", "").partition(";")[0]
 
 
-def visit(bench: Bench, system: System, kind: str, connections: int) -> list[object]:
-    return [bench.tools / "browsers", system.port, kind, connections, 1, SECONDS, 0, "ada-", DOMAIN]
+def visit(bench: Bench, system: System, kind: str, connections: int, cookie: str = "") -> list[object]:
+    credential = [AUTHORIZATIONS[system]] if system in AUTHORIZATIONS else []
+    return [bench.tools / "browsers", system.port, kind, connections, 1, SECONDS, 0, "ada-", DOMAIN, cookie, *credential]
 
 
 def warm(bench: Bench, system: System) -> None:

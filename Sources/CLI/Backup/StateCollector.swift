@@ -28,6 +28,9 @@ struct StateCollector {
             for member in members { values.texts[member.name] = member.value.allStrings }
         }
         try add(node.text("state_dir"), as: "")
+        let history = HistoryFiles(in: node.text("state_dir"))
+        files.merge(history.files) { $1 }
+        warnings += history.warnings
         _ = values.mappingFiles { _, path in
             files[path] = files[path] ?? bundle.files[path]
             return path
@@ -57,7 +60,8 @@ struct StateCollector {
 
     /// Whether a path means nothing, or something wrong, on another machine.
     private static func isLocal(_ path: String) -> Bool {
-        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member, NodeFiles.events, NodeFiles.ruleMark].contains(path)
+        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member, NodeFiles.ruleMark].contains(path)
+            || [NodeFiles.events, NodeFiles.visits].contains(path)
             || [".new", ".lock"].contains { path.hasSuffix($0) }
             || path.hasPrefix("acme/") && path.hasSuffix("/locks")
     }

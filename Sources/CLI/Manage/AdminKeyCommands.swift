@@ -43,8 +43,8 @@ enum AdminKeyCommands {
         }
         if command.name.isEmpty || command.name == "list" {
             return try command.printList(
-                "admin-keys", columns: ["name", "id", "created", "expires"],
-                listing: Listing(["name", "id", "created", ListingField("expires", kind: .expiry)]),
+                "admin-keys", columns: ["name", "id", "created", "expires", "created_by"],
+                listing: Listing(["name", "id", "created", ListingField("expires", kind: .expiry), "created_by"]),
                 ifEmpty: "No keys. Make one with: piko server admin-key NAME")
         }
         let answer = try command.client.call(.post, path, try command.lifetime(usual: .zero).json)

@@ -16,7 +16,7 @@ struct EventTable {
             let length = Diagnosis.span(UInt64(clamping: gap.end.time.seconds - gap.start.time.seconds))
             return Self.row(gap.start, "unwatched", "the gateway was down or cut off for up to \(length), until \(gap.end.text)")
         }
-        var rows = page.items.reversed().map { $0.json } + gaps
+        var rows = page.items.reversed().map { Self.aliased($0.json) } + gaps
         if !rows.isEmpty, let historyStart { rows.insert(Self.row(historyStart, "start", "the history starts here"), at: 0) }
         return rows.sorted { $0.text("time") < $1.text("time") }
     }
@@ -34,6 +34,9 @@ struct EventTable {
         let start = min(watched, page.items.last?.time ?? watched)
         return start > firstShown ? start : nil
     }
+
+    /// A table shows a device by its alias.
+    static func aliased(_ row: JSONValue) -> JSONValue { row["alias"].map { row.updating(fields: ["subject": $0]) } ?? row }
 
     private static func row(_ time: DateTime, _ word: String, _ detail: String) -> JSONValue {
         JSONValue(fields: ["time": time.json, "subject": "-".json, "event": word.json, "detail": detail.json])

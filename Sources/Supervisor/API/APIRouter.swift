@@ -57,7 +57,7 @@ final class APIRouter: NodeFeature {
 
     /// A line of the control socket.
     func answer(_ line: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
-        table.answer(command: line, from: .controlSocket) { reply($0.body) }
+        table.answer(command: line, from: .controlSocket(line)) { reply($0.body) }
     }
 
     /// Runs the command that a signal stands for.
@@ -126,7 +126,7 @@ final class APIRouter: NodeFeature {
     private func serveSocket(_ line: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
         var call = APICall(head: line, body: line["body"]?.documentBytes ?? [])
         call.key = nil
-        serve(call, from: .controlSocket) { reply(JSONValue(fields: ["status": .count($0.status), "body": $0.body])) }
+        serve(call, from: .controlSocket(line)) { reply(JSONValue(fields: ["status": .count($0.status), "body": $0.body])) }
     }
 
     private func serve(_ call: APICall, from sender: Caller, _ done: @escaping (Reply) -> Void) {
@@ -156,10 +156,11 @@ final class APIRouter: NodeFeature {
             throw Refusal(.tryAgain, "the node is catching up with the cluster; try again, or see piko server status problems")
         }
         guard let key else { return sender }
-        guard let author = keys.author(of: key, at: .now) else {
+        guard var caller = keys.author(of: key, at: .now) else {
             if refusedKeys.isDue(parts.loop.now) { audit.noteRefusedKey(id: AdminKeys.id(of: key), client: sender.address) }
             throw Refusal(.unauthenticated, "the admin key is unknown, expired or revoked")
         }
-        return Caller(standing: .admin, author: author, address: sender.address)
+        caller.address = sender.address
+        return caller
     }
 }

@@ -34,6 +34,7 @@ struct AdminKeys: OperationSource {
         var name = ""
         var created: UInt64 = 0
         var expiry: UInt64?
+        var maker: String?
 
         var id: String { String(key.name.prefix(8)) }
 
@@ -41,6 +42,7 @@ struct AdminKeys: OperationSource {
             fields.map("name", &name)
             fields.map("created", &created)
             fields.optional("expires", &expiry)
+            fields.optional("created_by", &maker)
         }
 
         var document: AdminKeyDocument {
@@ -49,6 +51,7 @@ struct AdminKeys: OperationSource {
             document.id = id
             document.created = DateTime(unixSeconds: created)
             document.expires = expiry.map(DateTime.init(unixSeconds:))
+            document.createdBy = maker
             return document
         }
     }
@@ -69,9 +72,9 @@ struct AdminKeys: OperationSource {
         ]
     }
 
-    /// The audit log's name for the key's holder. Nil unless the key is valid.
-    func author(of secret: String, at now: UnixTime) -> String? {
-        validEntry(Self.key(of: secret), at: now).map { "key \($0.name) (\($0.id))" }
+    /// Nil unless the key is valid.
+    func author(of secret: String, at now: UnixTime) -> Caller? {
+        validEntry(Self.key(of: secret), at: now).map { Caller(standing: .admin, author: "key \($0.name) (\($0.id))", keyMaker: $0.maker) }
     }
 
     func filter(at now: UnixTime) -> AdminKeyFilter { AdminKeyFilter(digests: entries(at: now).map(\.key.name)) }
@@ -105,7 +108,8 @@ struct AdminKeys: OperationSource {
         }
         let secret = APICall.keyPrefix + NewToken.secret(of: Random.bytes(32))
         let expiry = call.input.expiry(from: call.now)
-        let entry = Entry(key: Self.key(of: secret), name: call.name, created: UInt64(call.now.seconds), expiry: expiry)
+        let maker = call.caller.author == AuditLog.controlSocket ? nil : call.caller.author
+        let entry = Entry(key: Self.key(of: secret), name: call.name, created: UInt64(call.now.seconds), expiry: expiry, maker: maker)
         var answer = NewAdminKey()
         answer.key = secret
         answer.expires = entry.document.expires

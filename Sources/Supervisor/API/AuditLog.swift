@@ -68,6 +68,7 @@ struct AuditLog {
                 $0.field("action", entry.action)
                 if !entry.object.isEmpty { $0.field("object", entry.object) }
                 $0.field("author", caller.author ?? "")
+                if let maker = caller.keyMaker { $0.field("key_created_by", maker) }
                 if !caller.address.isEmpty { $0.field("client", caller.address) }
                 if !piece.isEmpty { $0.field("detail", piece) }
                 if index == 0, !entry.fields.isEmpty { $0.field("fields", entry.fields) }
@@ -76,7 +77,7 @@ struct AuditLog {
     }
 
     /// For a change that is not the answer of a row, such as a join.
-    func note(action: String, object: String, author: String = Self.controlSocket, detail: String = "") {
+    func note(action: String, object: String, author: String, detail: String = "") {
         note(AuditEntry(action: action, object: object, detail: detail), by: Caller(standing: .admin, author: author))
     }
 

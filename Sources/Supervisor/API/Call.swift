@@ -1,5 +1,6 @@
 // One run of an operation: its checked input, and the ways to answer.
 
+import PikoBase
 import PikoControl
 import PikoCrypto
 import PikoDocuments
@@ -14,9 +15,17 @@ struct Caller {
     /// Its name in the audit log.
     var author: String?
     var address = ""
+    /// Who made its admin key, if that is known.
+    var keyMaker: String?
 
-    static let controlSocket = Caller(standing: .controlSocket, author: AuditLog.controlSocket)
     static let signal = Caller(standing: .controlSocket, author: "signal")
+    private static let authorLengthMax = 64
+
+    /// A command names the account that runs it. Only root and the server's own user reach the socket, so it is taken at its word.
+    static func controlSocket(_ line: JSONValue) -> Caller {
+        let name = String(VisibleText.escaping(line.text("author")).unicodeScalars.prefix(authorLengthMax))
+        return Caller(standing: .controlSocket, author: name.isEmpty ? AuditLog.controlSocket : name)
+    }
 }
 
 /// A request as any entrance hands it to the table.

@@ -100,7 +100,7 @@ struct OperationTable {
     private static func denial(needing standing: APICall.Standing) -> Refusal {
         switch standing {
         case .controlSocket: Refusal(.forbidden, "only the control socket may do this; run the command on the server's machine")
-        case .admin: Refusal(.forbidden, "changes need an admin key; make one with piko server admin-key NAME, or run piko server ui")
+        case .admin: Refusal(.forbidden, "this needs an admin key; make one with piko server admin-key NAME, or run piko server ui")
         default: Refusal(.forbidden, "without an admin key or token, use the port's IP address or localhost in the URL")
         }
     }

@@ -70,6 +70,7 @@ struct RevocationOperations: OperationSource {
         let listed = tokens.tokens(matching: entry)
         try store.revoke(entry) { outcome in
             var line = AuditEntry(values: request.json)
+            line.object = entry.value
             line.tenant = tenant
             call.audit(line)
             findHolder(of: entry) { isKnown in

@@ -190,7 +190,7 @@ struct ApplyOperations: OperationSource {
     private func report(_ plan: Plan, _ outcome: WriteOutcome, _ turn: SettingsEditor.Turn) {
         var entry = AuditEntry(action: "settings.apply", object: plan.answer.changed.joined(separator: " "))
         entry.isChange = !plan.answer.changed.isEmpty || !plan.answer.unguarded.isEmpty
-        parts.audit.note(entry, by: .controlSocket)
+        parts.audit.note(entry, by: turn.caller)
         turn.end()
         let after = reporter.current
         ask(outcome.confirmed, SharedSettings.outcomeCall, []) { answers in

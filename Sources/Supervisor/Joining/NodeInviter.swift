@@ -185,7 +185,8 @@ final class NodeInviter: NodeFeature, OperationSource {
             guard invitations.add(token.secret, life: life, now: parts.loop.now) else {
                 throw ConfigError("\(Invitations.countMax) tokens are unused; use one, or wait until they expire")
             }
-            parts.audit.note(action: "node.invite", object: config.server.domain, detail: "for \(life.settingText)")
+            let entry = AuditEntry(action: "node.invite", object: config.server.domain, detail: "for \(life.settingText)")
+            parts.audit.note(entry, by: turn.caller)
             var invite = NodeInvite()
             invite.address = cluster()?.machine.local.address.text ?? ""
             invite.token = token.text
@@ -266,7 +267,7 @@ final class NodeInviter: NodeFeature, OperationSource {
             var order = DisconnectOrder(number: Random.number())
             order.needsCredential = true
             disconnects.carryOut(order)
-            parts.audit.note(action: "keys.replace", object: config.server.domain)
+            parts.audit.note(AuditEntry(action: "keys.replace", object: config.server.domain), by: turn.caller)
             // The other machine has seen the admin keys in use, and could make its own.
             let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
             answer.tenants = parts.records.records(of: .tenant).count { !$0.isEnded }

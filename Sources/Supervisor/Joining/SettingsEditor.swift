@@ -11,6 +11,7 @@ import PikoServerSettings
 final class SettingsEditor {
     /// A command's exclusive use of the editor.
     struct Turn {
+        let caller: Caller
         let end: () -> Void
         let reply: (JSONValue) -> Void
 
@@ -79,7 +80,7 @@ final class SettingsEditor {
                 let (hasTurn, own) = (begin(), timer.take())
                 pauses += 1
                 if hasTurn {
-                    let turn = Turn(end: end) { call.reply(outcome: $0) }
+                    let turn = Turn(caller: call.caller, end: end) { call.reply(outcome: $0) }
                     turn.attempt { () throws(ConfigError) in try run(call.input, turn) }
                 } else if pauses < Self.pausesMax {
                     timer = own

@@ -26,6 +26,8 @@ final class UserPresence: NodeFeature {
 
     private static let service = "users-seen"
     private static let tellAfter = Duration.seconds(3)
+    /// In seconds. A visit is reported far more often.
+    private static let precision: UInt64 = 60
     private static let sampleEvery = Duration.seconds(60)
     private static let saveEvery = Duration.seconds(900)
 
@@ -79,10 +81,13 @@ final class UserPresence: NodeFeature {
     }
 
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
-        guard case .userSeen(let user) = request else { return }
-        note(user)
-        untold.insert(user)
-        if !teller.isScheduled { teller.schedule(after: Self.tellAfter) }
+        guard case .visits(let reports) = request else { return }
+        for name in Set(reports.compactMap(\.user)) {
+            guard let user = table.book.users(named: name).first, (seen[user.id] ?? 0) + Self.precision <= StateFolder.now else { continue }
+            note(user.id)
+            untold.insert(user.id)
+        }
+        if !untold.isEmpty, !teller.isScheduled { teller.schedule(after: Self.tellAfter) }
     }
 
     private func tellOtherNodes() {

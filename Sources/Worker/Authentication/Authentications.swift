@@ -37,7 +37,6 @@ final class Authentications {
     private var ports: Ports
     let tenants: TenantTable
     let users: UserDirectory
-    private(set) lazy var sightings = ClientSightings(loop, users: users, supervisor: supervisor)
     let visitors: VisitorRules
     /// Tokens that are not accepted any more, and a list of them that is being told.
     var revoked: RevokedTokens { users.revoked }

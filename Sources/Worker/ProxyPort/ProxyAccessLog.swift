@@ -1,4 +1,4 @@
-// The proxy port's access log: a line for each request, and one for each TCP connection at its end. What the line of a request has
+// The proxy port's access log: a line for each request, and two for each TCP connection. What the line of a request has
 // in its object `request` is the same in all programs (Telemetry/AccessLog.swift); what only the gateway knows stands beside it, and
 // before it, so that long headers leave it whole.
 //
@@ -140,6 +140,15 @@ final class ProxyAccessLog {
         return value
     }
 
+    /// A TCP connection begins. A worker that is killed writes no line at its end.
+    func connectionOpened(_ entry: AccessEntry, requestID: [UInt8]) {
+        guard let level = level(entry.summary) else { return }
+        log.log(level, .proxyAccess, "stream opened") { line in
+            writeParties(entry, to: &line)
+            writeTrace(entry, requestID: requestID.span, to: &line)
+        }
+    }
+
     /// A TCP connection is over, or was refused.
     func connection(_ entry: AccessEntry, requestID: [UInt8]) {
         guard let level = level(entry.summary) else { return }
@@ -163,6 +172,13 @@ final class ProxyAccessLog {
 
     /// What stands beside `request`. `requestID`: the one that the request brought, or nothing.
     private func write(_ entry: AccessEntry, requestID: Span<UInt8>, to line: inout LogLine) {
+        writeParties(entry, to: &line)
+        writeOutcome(entry, to: &line)
+        writeTrace(entry, requestID: requestID, to: &line)
+    }
+
+    @inline(__always)
+    private func writeParties(_ entry: AccessEntry, to line: inout LogLine) {
         if let address = entry.client.ip { line.field("client_addr", address) }
         if let endpoint = entry.endpoint {
             line.field("endpoint-id", endpoint.ownName)
@@ -181,6 +197,10 @@ final class ProxyAccessLog {
         case .sibling(let worker): line.field("to-worker", UInt64(worker))
         case .node(let other): line.field("to-node-id", other)
         }
+    }
+
+    @inline(__always)
+    private func writeOutcome(_ entry: AccessEntry, to line: inout LogLine) {
         let summary = entry.summary
         line.field("bytes_in", summary.requestBodyBytes)
         line.field("bytes_out", summary.responseBodyBytes)
@@ -189,6 +209,10 @@ final class ProxyAccessLog {
         if let reason = summary.reason { line.field("reason", reason) }
         if let cause = summary.failure { line.field("cause", cause.name) }
         if let status = entry.grpcStatus { line.field("grpc_status", status) }
+    }
+
+    @inline(__always)
+    private func writeTrace(_ entry: AccessEntry, requestID: Span<UInt8>, to line: inout LogLine) {
         let trace = entry.trace.id
         if !requestID.isEmpty {
             line.field("request_id", requestID)

@@ -32,6 +32,10 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         @safe @exclusivity(unchecked)
     #endif
     var load = ConnectionLoad()
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
+    private var visitMark = VisitMark()
     private var report = ExchangeReport()
     private var refusals = RefusalBudget()
     private var delayed: Delayed?
@@ -171,16 +175,19 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     func restartRoutingTime() { ExchangeRules.restartRoutingTime(self) }
 
     func send(toAgent upstream: HTTPUpstream, mayDecline: Bool) {
+        visitMark.begin(self)
         Visit.prepareForAgent(self)
         proceed(with: upstream, as: request.origin.isNode ? .serviceAfterNode : .service, mayBeDeclined: mayDecline)
     }
 
     func send(toSibling upstream: HTTPUpstream) {
+        visitMark.begin(self)
         let fields = HopProof.tenantField(request.target.endpoint?.tenant ?? []) + targetFields
         proceed(with: upstream, as: .sibling(fields: fields + Visit.prepareForSibling(self)))
     }
 
     func send(toNode upstream: HTTPUpstream) {
+        visitMark.begin(self)
         let endpoint = request.target.endpoint
         let proof = withHeadBytes {
             port.hopProof.fields(
@@ -202,6 +209,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         let stream = StreamConnection(port, request, router)
         request.drawn = QuotaHold()
         stream.log = ExchangeReport.upgraded(self)
+        stream.visitMark.begin(self)
         let client = upgrade.accept(self, hasLeftTLS: service.hasLeftTLS)
         port.connections.untrack(self, isOpen: true)
         stream.join(client, service, pace: pace)
@@ -296,11 +304,15 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     func releaseQuota() { request.giveBack(port) }
 
-    func countProgress() { port.telemetry.usage?.add(request, carriedBytes, since: &report.counted) }
+    func countProgress() {
+        port.telemetry.usage?.add(request, carriedBytes, since: &report.counted)
+        visitMark.keepOpen(port)
+    }
 
     override func exchangeFinished() {
         if summary.wasCut, let cause = summary.failure { http2?.stream.endCall(GRPCFailure(cause)) }
         ExchangeReport.noteWait(self)
+        visitMark.end(port)
         port.overload.requestEnded(self)
         router.finish()
         request.giveBack(port)

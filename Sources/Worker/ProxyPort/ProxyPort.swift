@@ -38,6 +38,7 @@ final class ProxyPort: Port {
     var fleet: WorkerFleet!
     var streams: StreamKeeper!
     var overload: Overload!
+    private(set) lazy var visits = VisitReporter(context.loop, log: telemetry.log, supervisor: supervisor)
     private(set) lazy var cancels = CancelRouter(self, supervisor)
     private(set) lazy var tokenStatus = (connections.ports[ListenerKind.upstream.place] as? UpstreamPort).map {
         TokenStatus($0, supervisor: supervisor, kind: leases.kind(of:), claims: leases.claims(of:))

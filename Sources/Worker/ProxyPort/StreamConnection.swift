@@ -27,6 +27,7 @@ final class StreamConnection: EndpointClient {
     let hasResponded = true
     /// The access log's line, still without its end; nil if nothing is logged.
     var log: (entry: AccessEntry, requestID: [UInt8])?
+    var visitMark = VisitMark()
     private var counted = CountedBytes()
     private(set) var relay: Relay?
     /// The visitor's socket, if the stream has left TLS.
@@ -46,6 +47,7 @@ final class StreamConnection: EndpointClient {
 
     func join(_ client: End, _ service: End, pace: (any TransferPace)?) {
         hasOwnSocket = client.hasOwnSocket
+        if let log { port.telemetry.accessLog.connectionOpened(log.entry, requestID: log.requestID) }
         if !client.early.isEmpty { service.channel.write(client.early.span) }
         client.channel.write(service.early.span)
         let relay = Relay(client.channel, service.channel, pace: pace) {
@@ -69,7 +71,10 @@ final class StreamConnection: EndpointClient {
 
     func releaseQuota() { request.giveBack(port) }
 
-    func countProgress() { if let relay { port.telemetry.usage?.add(request, relay.carriedBytes, since: &counted) } }
+    func countProgress() {
+        if let relay { port.telemetry.usage?.add(request, relay.carriedBytes, since: &counted) }
+        visitMark.keepOpen(port)
+    }
 
     private func ended(_ outcome: RelayOutcome, early: Int) {
         if !request.origin.isRelayed {
@@ -80,6 +85,7 @@ final class StreamConnection: EndpointClient {
             log.entry.end(outcome, early: early, duration: port.context.loop.now - log.entry.summary.started)
             port.telemetry.accessLog.connection(log.entry, requestID: log.requestID)
         }
+        visitMark.end(port)
         router.finish()
         request.giveBack(port)
         relay = nil

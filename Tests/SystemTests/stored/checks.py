@@ -142,6 +142,13 @@ class Copy(Site):
             missing = [event for event in recorded if event not in listed]
             assert not missing, (missing, listed)
 
+    def check_access_history(self):
+        """The server's folder and its backup both have the recorded visits."""
+        if recorded := self.facts.get("access_history"):
+            listed = self.listed("visits")
+            missing = [visit for visit in recorded if visit not in listed]
+            assert not missing, (missing, listed)
+
     def check_rate_limit(self):
         """The server still waits for the CA."""
         name = self.facts.get("rate_limited")

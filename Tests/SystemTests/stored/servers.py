@@ -133,8 +133,24 @@ def record_domain(site):
     record_certificates(site)
     if site.since(6):
         site.facts["events"] = site.api("GET", "events?limit=1000")["items"]
+    if site.since(12):
+        record_visits(site, ada)
     if site.since(4):
         site.back_up()
+
+
+def record_visits(site, ada):
+    """A restart ends the visit, so that the store has both kinds of lines."""
+    _, client = site.invite("auditor", "--reach", "ada-*")
+    site.note("users", "auditor", "active")
+    site.manage("rules", "add", "ada-audited", "--require-token")
+    site.connect(site.agent("ada's audited endpoint", ada.agent, "ada-audited"))
+    fact = site.visit("the auditor", "ada-audited.localhost", "ada-audited", client)
+    wait_until(lambda: wire.visit(site, fact) == fact["answer"], DEADLINE, every=0.2)
+    wait_until(lambda: site.api("GET", "visits?subject=auditor")["items"], DEADLINE, every=0.2)
+    site.stop_servers()
+    site.start_servers("server")
+    site.facts["access_history"] = site.api("GET", "visits?limit=1000")["items"]
 
 
 def shared_settings(site):

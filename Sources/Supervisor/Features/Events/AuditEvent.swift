@@ -10,7 +10,9 @@ extension EventDocument {
         kind = .changed
         cause = entry.action
         subject = Self.shortened([entry.tenant, entry.object].first { !$0.isEmpty } ?? node, to: 256)
-        let author = (caller.author ?? "") + (caller.address.isEmpty ? "" : " from \(caller.address)")
+        var author = caller.author ?? ""
+        if let maker = caller.keyMaker { author += " (made by \(maker))" }
+        if !caller.address.isEmpty { author += " from \(caller.address)" }
         if entry.fields.count == 1, let suspends = entry.suspends {
             detail = "\(suspends ? "suspended" : "resumed") by \(author)"
         } else {

@@ -24,6 +24,7 @@ final class EventFeature: NodeFeature, OperationSource {
     private let book: ConditionBook
     private let facts: NodeEndpointDirectory
     private let store: EventStore
+    private let visits: VisitHistory
     private let peers: EventExchange
     private let reporter: EventReporter
     private let outages: OutageWatch
@@ -71,7 +72,8 @@ final class EventFeature: NodeFeature, OperationSource {
         self.registry = registry
         book = ConditionBook()
         facts = NodeEndpointDirectory(lifecycle: lifecycle, registry: registry, table: table)
-        store = EventStore(in: parts.state)
+        store = EventStore(.events, in: parts.state)
+        visits = VisitHistory(parts, events: store)
         peers = EventExchange(parts, book: book)
         reporter = EventReporter(parts, registry: registry, traffic: traffic, inquiries: inquiries, peers: peers)
         outages = OutageWatch(book, facts: facts)
@@ -114,7 +116,8 @@ final class EventFeature: NodeFeature, OperationSource {
 
     func start() {
         isRunning = true
-        store.start(book, &watched)
+        store.start { ConditionFile.read(in: $0, into: book, &watched) }
+        visits.start(node: registry.nodeID)
         saved = (book.version, parts.loop.now)
         lastTick = parts.loop.now
         outages.patientUntil = UnixTime.now + OutageWatch.startPatience
@@ -140,6 +143,7 @@ final class EventFeature: NodeFeature, OperationSource {
         sender.stop()
         publish()
         save()
+        visits.stop()
         store.stop()
     }
 
@@ -153,6 +157,7 @@ final class EventFeature: NodeFeature, OperationSource {
         guard isRunning else { return }
         let wasChosen = peers.isChosen
         peers.choose()
+        visits.peersChanged()
         if wasChosen, !peers.isChosen { handOverSamples() }
         flaps.note(unreachable: Set(parts.records.roster.ids(.unreachable)), at: .now)
         reviewVantage()
@@ -161,6 +166,7 @@ final class EventFeature: NodeFeature, OperationSource {
     }
 
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+        if case .visits(let reports) = request { return visits.take(reports) }
         guard case .inventory(let updates) = request else { return }
         tokens.apply(updates, from: process.worker, at: .now)
         stepSoon()
@@ -204,16 +210,18 @@ final class EventFeature: NodeFeature, OperationSource {
             noteWatching()
             return watched
         }
-        return source.operations
+        return source.operations + visits.operations
     }
 
     var problems: [Problem] {
         let ofPaths = flaps.problems(reporter: registry.nodeID, at: .now)
-        return store.problems + sender.problems + ofPaths + tokens.problems(at: .now, user: facts.user(of:))
+        return store.problems + visits.problems + sender.problems + ofPaths + tokens.problems(at: .now, user: facts.user(of:))
     }
 
     func render(into metrics: inout MetricsWriter) {
-        store.render(into: &metrics)
+        metrics.gauge("piko_events_stored_bytes", "The size of this node's events.", store.storedBytes)
+        metrics.counter("piko_events_dropped_bytes_total", "Events that were dropped early because the store was full.", store.lostBytes)
+        visits.render(into: &metrics)
         sender.render(into: &metrics)
         let skipped = book.dropped + outages.dropped + services.dropped + removals.dropped + peers.dropped
         metrics.counter("piko_events_skipped_total", "States and samples of endpoints that were forgotten for lack of memory.", skipped)

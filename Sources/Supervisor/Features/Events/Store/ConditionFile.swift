@@ -5,7 +5,7 @@ import PikoJSON
 import PikoReactor
 
 /// What the file holds.
-struct ConditionFile: Sendable {
+struct ConditionFile: StoreSnapshot {
     var tables: [Condition.Topic: ConditionBook.Table]
     var watched: WatchedTime
 

@@ -2,6 +2,7 @@
 
 import PikoDocuments
 import PikoHelperJobs
+import PikoNodeState
 import PikoReactor
 
 /// Reads one file at a time, and remembers only each file's size and range of IDs.
@@ -24,13 +25,12 @@ struct EventArchive: Sendable {
     private let bytesMax: Int
     private var segments: [UInt32: Segment] = [:]
     private(set) var damage: (file: String, time: UnixTime)?
-    /// The share that lost most when the archive was last full.
+    /// The group that lost most when the archive was last full.
     private(set) var overflow: (share: String, time: UnixTime)?
     private(set) var droppedBytes = 0
 
     static let keptTime = Duration.days(30)
-    private static let prefix = "log1-"
-    private static let readBytesMax = 4 << 20
+    private static let prefix = NodeFiles.logPrefix
 
     /// The default leaves room for the file of conditions within 64 MiB.
     init(folder: String, bytesMax: Int = 56 << 20) {
@@ -44,7 +44,7 @@ struct EventArchive: Sendable {
     private func path(_ number: UInt32) -> String { "\(folder)/\(Self.prefix)\(number)" }
 
     private func read(_ number: UInt32) throws(SystemError) -> EventLines {
-        EventLines(bytes: try FileContents.readFile(path(number), bytesMax: Self.readBytesMax))
+        EventLines(bytes: try FileContents.readFile(path(number), bytesMax: NodeFiles.logBytesMax))
     }
 
     private mutating func replace(_ number: UInt32, with events: EventLines) throws(SystemError) {
@@ -122,13 +122,13 @@ struct EventArchive: Sendable {
         let numbers = segments.filter { $0.value.size > 0 }.keys.sorted()
         var sizes: [String: Int] = [:]
         for number in numbers { try read(number).addSizes(to: &sizes) }
-        var excess = EventShare.excess(of: sizes, room: bytesMax / 8 * 7)
-        if let largest = excess.max(by: { $0.value < $1.value }) { overflow = (largest.key, now) }
+        var cuts = EventCuts(sizes: sizes, room: bytesMax / 8 * 7)
+        if let group = cuts.largestGroup { overflow = (group, now) }
 
         var previous: UInt32?
-        for number in numbers where excess.values.contains(where: { $0 > 0 }) {
+        for number in numbers where !cuts.isDone {
             let events = try read(number)
-            let kept = events.dropping(&excess)
+            let kept = events.dropping(&cuts)
             droppedBytes += events.bytes.count - kept.bytes.count
             if let previous, let size = segments[previous]?.size, size + kept.bytes.count <= segmentBytes {
                 if !kept.bytes.isEmpty { try replace(previous, with: EventLines(bytes: try read(previous).bytes + kept.bytes)) }
@@ -142,7 +142,8 @@ struct EventArchive: Sendable {
 
     /// Several searches share one pass over the files.
     func run(_ searches: inout [EventSearch]) {
-        for (number, segment) in segments.sorted(by: { $0.key > $1.key }) {
+        let isOldestFirst = searches.allSatisfy(\.isOldestFirst)
+        for (number, segment) in segments.sorted(by: { isOldestFirst ? $0.key < $1.key : $0.key > $1.key }) {
             guard let ids = segment.ids else { continue }
             let wanting = searches.indices.filter { searches[$0].needs(ids) }
             guard !wanting.isEmpty, let events = try? read(number) else { continue }

@@ -72,10 +72,11 @@ struct EventLines: Sendable {
 
     func isWhole(_ line: Line) -> Bool { CheckedLine.body(of: line.whole, in: bytes) != nil }
 
-    func event(_ line: Line) -> EventDocument? {
-        let json = field(from: line.subject.upperBound + 1, of: line.whole)
-        return isWhole(line) ? JSONValue(document: Array(bytes[json])).map { EventDocument($0) } : nil
+    func json(_ line: Line) -> JSONValue? {
+        isWhole(line) ? JSONValue(document: Array(bytes[field(from: line.subject.upperBound + 1, of: line.whole)])) : nil
     }
+
+    func event(_ line: Line) -> EventDocument? { json(line).map { EventDocument($0) } }
 
     /// The line with its newline.
     func stored(_ line: Line) -> ArraySlice<UInt8> { bytes[line.whole.lowerBound..<min(line.whole.upperBound + 1, bytes.count)] }
@@ -91,13 +92,17 @@ struct EventLines: Sendable {
         for line in lines { sizes[text(line.share), default: 0] += line.whole.count + 1 }
     }
 
-    /// Leaves out each share's first lines, until its excess is used up.
-    func dropping(_ excess: inout [String: Int]) -> EventLines {
-        filter { line in
-            let share = text(line.share)
-            guard let left = excess[share], left > 0 else { return true }
-            excess[share] = left - line.whole.count - 1
-            return false
-        }
+    func dropping(_ cuts: inout EventCuts) -> EventLines { filter { !cuts.drops(lineOf: text($0.share), bytes: $0.whole.count + 1) } }
+
+    /// Above the limit, the largest shares lose lines until a quarter is free. Returns the number of dropped bytes.
+    @discardableResult
+    mutating func trim(to bytesMax: Int) -> Int {
+        let size = bytes.count
+        guard size > bytesMax else { return 0 }
+        var sizes: [String: Int] = [:]
+        addSizes(to: &sizes)
+        var cuts = EventCuts(sizes: sizes, room: bytesMax / 4 * 3)
+        self = dropping(&cuts)
+        return size - bytes.count
     }
 }

@@ -1,10 +1,28 @@
 // Divides the room for events among their owners. Pure.
 
+import PikoNodeState
 import PikoServerSettings
 
 /// A share is named after its user or fleet, or after its tenant with a slash. No owner's name starts with "!".
+/// A visit's share goes on with a space and the visitor: "acme/ token nightshift".
 enum EventShare {
-    static let audit = "!audit"
+    struct Parts {
+        let owner: String
+        /// These two are empty unless it is the share of a visit.
+        let kind: String
+        let name: String
+
+        var isUser: Bool { kind == "user" }
+
+        /// Groups get equal room. A tenant can invent holders and addresses, so its tokens are one group, and its logins another.
+        var group: String {
+            if kind.isEmpty { return owner }
+            if isUser { return "\(kind) \(name)" }
+            return "\(owner.hasSuffix("/") ? owner : ofOperator) \(kind)"
+        }
+    }
+
+    static let audit = NodeFiles.auditShare
     static let nodes = "!nodes"
     static let ofOperator = "!operator"
 
@@ -16,8 +34,17 @@ enum EventShare {
         }
     }
 
+    static func parts(of share: String) -> Parts {
+        let words = share.utf8.split(separator: UInt8(ascii: " "), maxSplits: 2, omittingEmptySubsequences: false)
+        func word(_ index: Int) -> String { index < words.count ? String(decoding: words[index], as: UTF8.self) : "" }
+        return Parts(owner: word(0), kind: word(1), name: word(2))
+    }
+
+    static func group(of share: String) -> String { parts(of: share).group }
+
+    /// For a share of events, or a group.
     static func phrase(_ share: String) -> String {
-        switch share {
+        switch parts(of: share).owner {
         case audit: "the audit log"
         case nodes: "the nodes"
         case ofOperator: "the operator's endpoints"

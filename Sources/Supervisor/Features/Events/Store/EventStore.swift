@@ -1,4 +1,4 @@
-// This node's events. One thread at a time writes and searches the files.
+// This node's events, or its visits. One thread at a time writes and searches the files.
 //
 // Events wait in memory until the disk has them. Without a state folder, or while the disk fails, they stay there.
 
@@ -8,14 +8,23 @@ import PikoNodeState
 import PikoReactor
 import PikoTelemetry
 
+/// A file beside a store's lines, which is replaced as a whole.
+protocol StoreSnapshot: Sendable {
+    func write(in folder: String) throws(SystemError)
+}
+
 /// No failure of it stops the node.
 final class EventStore {
+    enum Contents {
+        case events, visits
+    }
+
     /// One turn at the disk.
     private struct Work: Sendable {
         var archive: EventArchive
         /// These two are emptied once they are stored.
         var events: EventLines
-        var conditions: ConditionFile?
+        var snapshot: (any StoreSnapshot)?
         var searches: [EventSearch]
         var failure: String?
 
@@ -27,9 +36,9 @@ final class EventStore {
             do throws(SystemError) {
                 try work.archive.append(events, at: now)
                 work.events = EventLines()
-                if conditions != nil { try archive.createFolder() }
-                try conditions?.write(in: archive.folder)
-                work.conditions = nil
+                if snapshot != nil { try archive.createFolder() }
+                try snapshot?.write(in: archive.folder)
+                work.snapshot = nil
             } catch {
                 work.failure = error.description
             }
@@ -37,14 +46,15 @@ final class EventStore {
         }
     }
 
+    private let contents: Contents
     private let state: StateFolder
     private var archive = EventArchive(folder: "")
     private var unwritten = EventLines()
-    private var unsaved: ConditionFile?
+    private var unsaved: (any StoreSnapshot)?
     private var questions: [(search: EventSearch, done: (EventLines) -> Void)] = []
     private var running: (job: BackgroundJob<Work>, askers: [(EventLines) -> Void])?
     private var failure: (text: String, since: UnixTime)?
-    private var damagedConditions: (file: String, time: UnixTime)?
+    private var damagedSnapshot: (file: String, time: UnixTime)?
     private var droppedBytes = 0
     private var isStopped = false
     private lazy var timer: CallbackTimer = CallbackTimer(state.loop) { [unowned self] in advance() }
@@ -55,14 +65,22 @@ final class EventStore {
     /// How long lost events stay a listed problem.
     private static let lossMemory = Duration.hours(1)
 
-    init(in state: StateFolder) { self.state = state }
+    init(_ contents: Contents, in state: StateFolder) {
+        self.contents = contents
+        self.state = state
+    }
 
-    private var folder: String? { state.path().isEmpty ? nil : "\(state.path())/\(NodeFiles.events)" }
+    private var folder: String? {
+        state.path().isEmpty ? nil : "\(state.path())/\(contents == .events ? NodeFiles.events : NodeFiles.visits)"
+    }
 
-    func start(_ book: ConditionBook, _ watched: inout WatchedTime) {
+    /// `readSnapshot` gets the folder, and returns false if the file is damaged.
+    func start(readSnapshot: (String) -> Bool) {
         isStopped = false
         guard let folder, FileContents.isDirectory(folder) else { return }
-        if !ConditionFile.read(in: folder, into: book, &watched) { damagedConditions = (ConditionFile.path(in: folder), .now) }
+        if !readSnapshot(folder) {
+            damagedSnapshot = (contents == .events ? ConditionFile.path(in: folder) : OpenVisitFile.path(in: folder), .now)
+        }
         timer.schedule(after: .zero)
     }
 
@@ -75,14 +93,15 @@ final class EventStore {
     }
 
     func append(_ line: some Collection<UInt8>) {
+        if line.isEmpty { return }
         unwritten.bytes += line
         boundMemory()
         advanceSoon()
     }
 
-    func save(_ conditions: ConditionFile) {
+    func save(_ snapshot: some StoreSnapshot) {
         guard folder != nil else { return }
-        unsaved = conditions
+        unsaved = snapshot
         advanceSoon()
     }
 
@@ -96,15 +115,7 @@ final class EventStore {
 
     private var hasWork: Bool { !unwritten.bytes.isEmpty || unsaved != nil || !questions.isEmpty }
 
-    private func boundMemory() {
-        let size = unwritten.bytes.count
-        guard size > Self.memoryBytesMax else { return }
-        var sizes: [String: Int] = [:]
-        unwritten.addSizes(to: &sizes)
-        var excess = EventShare.excess(of: sizes, room: Self.memoryBytesMax / 4 * 3)
-        unwritten = unwritten.dropping(&excess)
-        droppedBytes += size - unwritten.bytes.count
-    }
+    private func boundMemory() { droppedBytes += unwritten.trim(to: Self.memoryBytesMax) }
 
     private func advanceSoon() {
         if isStopped { return advance() }
@@ -124,7 +135,7 @@ final class EventStore {
         }
         if archive.folder != folder { archive = EventArchive(folder: folder) }
         let events = exchange(&unwritten, with: EventLines())
-        let work = Work(archive: archive, events: events, conditions: unsaved.take(), searches: asked.map { $0.search })
+        let work = Work(archive: archive, events: events, snapshot: unsaved.take(), searches: asked.map { $0.search })
         let job = BackgroundJob { work.done(at: .now) }
         running = (job, asked.map { $0.done })
         if isStopped { return finish() }
@@ -141,7 +152,7 @@ final class EventStore {
         archive = work.archive
         unwritten.bytes = work.events.bytes + unwritten.bytes
         boundMemory()
-        unsaved = unsaved ?? work.conditions
+        unsaved = unsaved ?? work.snapshot
         let since = failure?.since ?? .now
         failure = work.failure.map { ($0, since) }
         for (done, search) in zip(askers, work.searches) { done(search.result) }
@@ -153,23 +164,22 @@ final class EventStore {
 
     var problems: [Problem] {
         var found: [(since: UnixTime, text: String)] = []
-        if let (file, time) = archive.damage ?? damagedConditions {
-            found.append((time, "some stored events are damaged or unreadable (\(file)); the others still count. Check the disk"))
+        if let (file, time) = archive.damage ?? damagedSnapshot {
+            found.append((time, "some stored \(contents) are damaged or unreadable (\(file)); the others still count. Check the disk"))
         }
         if let (share, time) = archive.overflow {
-            let text = "the store of events is full, so it has dropped the oldest of \(EventShare.phrase(share)); see piko events for why"
+            let advice = contents == .events ? "see piko events for why" : "see piko events --visits for why"
+            let text = "the store of \(contents) is full, so it has dropped the oldest of \(EventShare.phrase(share)); \(advice)"
             found.append((time, text))
         }
         found.removeAll { UnixTime.now - $0.since > Self.lossMemory }
         if let failure {
-            found.append((failure.since, "can't store events (\(failure.text)); the latest stay in memory. Free space or fix the folder"))
+            let text = "can't store \(contents) (\(failure.text)); the latest stay in memory. Free space or fix the folder"
+            found.append((failure.since, text))
         }
         return found.map { Problem(.events, .warning, since: UInt64($0.since.seconds), VisibleText.escaping($0.text)) }
     }
 
-    func render(into metrics: inout MetricsWriter) {
-        metrics.gauge("piko_events_stored_bytes", "The size of this node's events.", UInt64(archive.size + unwritten.bytes.count))
-        let dropped = UInt64(droppedBytes + archive.droppedBytes)
-        metrics.counter("piko_events_dropped_bytes_total", "Events that were dropped early because the store was full.", dropped)
-    }
+    var storedBytes: UInt64 { UInt64(archive.size + unwritten.bytes.count) }
+    var lostBytes: UInt64 { UInt64(droppedBytes + archive.droppedBytes) }
 }

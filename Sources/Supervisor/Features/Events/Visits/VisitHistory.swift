@@ -1,0 +1,120 @@
+// The history of access, as a part of `EventFeature`.
+//
+//     workers' reports ─► OpenVisits ─► EventStore in visits/, VisitCopier ─► other nodes
+//
+// Visits have their own store, so they never push out an outage, and no reader without an admin key sees one.
+
+import PikoBase
+import PikoControl
+import PikoDocuments
+import PikoHelperJobs
+import PikoReactor
+import PikoTelemetry
+
+final class VisitHistory {
+    private let parts: NodeParts
+    private let store: EventStore
+    private let copier: VisitCopier
+    private let fetcher: HistoryFetcher
+    private var open = OpenVisits()
+    /// The visits that were idle at the last review, and have not been ended yet.
+    private var idle: [VisitKey] = []
+    private var saved = (time: Instant(nanoseconds: 0), hadVisits: false)
+    private var isRunning = false
+    private lazy var timer: CallbackTimer = CallbackTimer(parts.loop) { [unowned self] in step() }
+
+    private static let reviewEvery = Duration.seconds(5)
+    /// Ends leave in batches that the store and the other nodes can take.
+    private static let endsPerStep = 1_000
+    private static let stepEvery = Duration.milliseconds(100)
+    /// Less than `OpenVisits.idleTime`, so a visit's last use is saved before its end is written.
+    private static let saveEvery = Duration.seconds(20)
+    private static let saveWithoutVisitsEvery = Duration.hours(1)
+
+    /// `events`: the store that holds the changes.
+    init(_ parts: NodeParts, events: EventStore) {
+        self.parts = parts
+        store = EventStore(.visits, in: parts.state)
+        copier = VisitCopier(parts)
+        let changes = HistoryFetcher.Source(store: events, service: EventOperations.service, subject: EventShare.audit)
+        fetcher = HistoryFetcher(parts, sources: [changes, HistoryFetcher.Source(store: store, service: VisitOperations.service)])
+    }
+
+    func start(node: String) {
+        isRunning = true
+        open.node = node
+        store.start { OpenVisitFile.read(in: $0, into: &open, fetchedUntil: &fetcher.fetchedUntil) }
+        saved = (parts.loop.now, !open.visits.isEmpty)
+        copier.start(storingIn: store)
+        // The workers have ended by then.
+        parts.calls.cluster()?.farewells.append { [unowned self] done in
+            let now = UnixTime.now
+            end(Array(open.visits.keys), ifUnusedSince: now + OpenVisits.idleTime)
+            copier.finish(done)
+        }
+        timer.schedule(after: Self.reviewEvery)
+    }
+
+    func stop() {
+        isRunning = false
+        timer.cancel()
+        copier.stop()
+        save()
+        store.stop()
+    }
+
+    func peersChanged() { fetcher.review(at: .now) }
+
+    func take(_ reports: [VisitReport]) {
+        let now = UnixTime.now
+        var lines: [UInt8] = []
+        for report in reports { lines += open.note(report, at: now) ?? [] }
+        keep(lines)
+    }
+
+    private func step() {
+        let now = UnixTime.now
+        fetcher.review(at: now)
+        if idle.isEmpty { idle = open.keys(unusedSince: now - OpenVisits.idleTime) }
+        let batch = Array(idle.suffix(Self.endsPerStep))
+        idle.removeLast(batch.count)
+        end(batch, ifUnusedSince: now - OpenVisits.idleTime)
+        timer.schedule(after: idle.isEmpty ? Self.reviewEvery : Self.stepEvery)
+
+        // Large tables are saved less often.
+        let hasVisits = saved.hadVisits || !open.visits.isEmpty
+        let pause = hasVisits ? max(Self.saveEvery, .milliseconds(open.visits.count * 3)) : Self.saveWithoutVisitsEvery
+        if parts.loop.now - saved.time >= pause { save() }
+    }
+
+    private func end(_ keys: [VisitKey], ifUnusedSince time: UnixTime) {
+        var lines: [UInt8] = []
+        for key in keys { lines += open.end(key, ifUnusedSince: time) ?? [] }
+        keep(lines)
+    }
+
+    private func keep(_ lines: [UInt8]) {
+        if lines.isEmpty { return }
+        store.append(lines)
+        if isRunning { copier.copy(lines) }
+    }
+
+    private func save() {
+        let hasNews = saved.hadVisits || !open.visits.isEmpty || fetcher.fetchedUntil != .zero
+        saved = (parts.loop.now, !open.visits.isEmpty)
+        if hasNews { store.save(OpenVisitFile(open, fetchedUntil: fetcher.fetchedUntil)) }
+    }
+
+    // MARK: Reports
+
+    var operations: [Operation] { VisitOperations(parts, store: store) { [unowned self] in open.find($0, at: .now) }.operations }
+
+    var problems: [Problem] { store.problems }
+
+    func render(into metrics: inout MetricsWriter) {
+        metrics.gauge("piko_visits_open", "Visits at this node that have not ended.", UInt64(open.visits.count))
+        metrics.counter("piko_visits_merged_total", "Reports of visits that were merged under * at a limit.", open.mergedReports)
+        metrics.gauge("piko_visits_stored_bytes", "The size of this node's history of visits.", store.storedBytes)
+        metrics.counter("piko_visits_dropped_bytes_total", "Visits that were dropped early because the store was full.", store.lostBytes)
+    }
+}

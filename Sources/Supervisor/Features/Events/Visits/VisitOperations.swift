@@ -1,0 +1,47 @@
+// /api/v1/visits: the visits of all nodes as one list.
+
+import PikoControl
+import PikoDocuments
+import PikoJSON
+
+/// A node answers with an empty line, and then the stored lines.
+struct VisitOperations: OperationSource {
+    private let parts: NodeParts
+
+    static let service = "visits"
+
+    init(_ parts: NodeParts, store: EventStore, findOpen: @escaping (EventQuestion) -> EventLines) {
+        self.parts = parts
+        parts.calls.serve(Self.service) { request, _, reply in
+            let question = EventQuestion(JSONValue(document: request) ?? .null)
+            let answer = { (found: EventLines) in reply([CheckedLine.newline] + found.bytes) }
+            if question.isOpen { return answer(findOpen(question)) }
+            if !store.find(question, done: answer) { reply([]) }
+        }
+    }
+
+    var operations: [Operation] {
+        let parameters =
+            HistoryQuery.parameters(subject: "A tenant, user, fleet, device, endpoint, login address or token holder.")
+            + [Parameter("open", Bool.self, "List only who is connected now.")]
+        return [
+            Operation(
+                "listVisits", .get("visits"), for: .admin, parameters: parameters, "List who was connected in the last 30 days.", run: list)
+        ]
+    }
+
+    private func list(_ call: Call<NoInput, VisitPage>) throws {
+        var query = try HistoryQuery(call, parts, others: ["open"])
+        guard let isOpen = Bool(call.query["open"] ?? "false") else { throw Refusal(field: "open", "must be true or false") }
+        query.question.isOpen = isOpen
+        // A session may be older than the history.
+        if isOpen, call.query["since"] == nil { query.question.first = "" }
+        query.ask(Self.service, for: call) { result in
+            var page = VisitPage()
+            page.items = result.lines.lines.compactMap(result.lines.visit)
+            page.next = result.next
+            page.missingNodes = result.missingNodes
+            return page
+        }
+    }
+}

@@ -1,0 +1,169 @@
+// Tells the supervisor who uses which endpoint: a new visit at once, and again every five seconds while it is in use.
+//
+// No report says that a visit has ended, so a worker that is killed leaves nothing open.
+
+import PikoAuthentication
+import PikoBase
+import PikoControl
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+
+/// A connection's last visit. It spares the next request of the same visitor a lookup.
+struct VisitMark {
+    private var entry: VisitReporter.Entry?
+    private var isRunning = false
+
+    /// The request leaves for its agent. Only the worker that has admitted it knows its visitor.
+    @inline(__always)
+    mutating func begin(_ client: ProxyConnection) {
+        guard client.request.permission != nil || client.request.visit != nil else { return }
+        beginNamed(client)
+    }
+
+    @inline(never)
+    private mutating func beginNamed(_ client: ProxyConnection) {
+        guard let key = VisitReporter.Key(client.request) else { return }
+        if entry?.key != key { entry = client.port.visits.entry(for: key, of: client.request) }
+        isRunning = entry != nil
+        keepOpen(client.port)
+    }
+
+    /// Counts this moment as a use, if the request or stream still runs.
+    @inline(__always)
+    mutating func keepOpen(_ port: ProxyPort) {
+        guard isRunning, let known = entry else { return }
+        if known.isListed { known.lastUse = port.context.loop.now } else { entry = port.visits.resume(known) }
+    }
+
+    @inline(__always)
+    mutating func end(_ port: ProxyPort) {
+        keepOpen(port)
+        isRunning = false
+    }
+}
+
+/// Holds the visits that were in use since the previous round.
+final class VisitReporter {
+    struct Key: Hashable {
+        /// Digests of the token's key, holder and ID, and of the login's name.
+        private var tokenKey: UInt64 = 0
+        private var holder: UInt64 = 0
+        private var tokenID: UInt64 = 0
+        private var login: UInt64 = 0
+        private let endpoint: ObjectIdentifier
+        private let address: IPAddress?
+        private let isUserLogin: Bool
+
+        @inline(__always)
+        init?(_ request: borrowing RequestPhases) {
+            guard request.origin.needsAdmission, let target = request.target.endpoint else { return nil }
+            endpoint = ObjectIdentifier(target)
+            address = request.address
+            isUserLogin = request.userLogin != nil
+            if let marks = request.permission?.identity.marks {
+                tokenKey = marks.key
+                holder = marks.subject
+                tokenID = marks.id
+            }
+            if let visitor = request.visit?.visitor { login = visitor.marks[0].subject }
+            if holder == 0, login == 0, !isUserLogin { return nil }
+        }
+    }
+
+    final class Entry {
+        fileprivate let key: Key
+        /// Keeps the key's identifier from being reused.
+        fileprivate let endpoint: Endpoint
+        fileprivate let report: VisitReport
+        /// The end of the previous report, or the start of the visit.
+        fileprivate var reportedUse = Instant(nanoseconds: 0)
+        fileprivate var lastUse = Instant(nanoseconds: 0)
+        fileprivate var isListed = false
+
+        fileprivate init(_ key: Key, _ endpoint: Endpoint, _ report: VisitReport) {
+            self.key = key
+            self.endpoint = endpoint
+            self.report = report
+        }
+    }
+
+    private let loop: Loop
+    private let log: Logger
+    private let supervisor: SupervisorLink
+    private var entries: [Key: Entry] = [:]
+    private var unsent: [VisitReport] = []
+    private var nextSend = Instant(nanoseconds: 0)
+    private var lossWarning = WarningLimit()
+    private lazy var sendTimer: CallbackTimer = CallbackTimer(loop) { [unowned self] in send() }
+
+    /// Many new visits share a message.
+    private static let sendPause = Duration.milliseconds(50)
+    private static let entriesMax = 32_768
+    private static let unsentMax = 65_536
+
+    init(_ loop: Loop, log: Logger, supervisor: SupervisorLink) {
+        self.loop = loop
+        self.log = log
+        self.supervisor = supervisor
+    }
+
+    /// Nil if the visitor has no name.
+    fileprivate func entry(for key: Key, of request: RequestPhases) -> Entry? {
+        if let known = entries[key] { return known }
+        guard let endpoint = request.target.endpoint, let visitor = request.principal?.text else { return nil }
+        let report = VisitReport(visitor: visitor, endpoint: endpoint.name, address: request.address?.description ?? "unknown")
+        return resume(Entry(key, endpoint, report))
+    }
+
+    /// Lists and reports a visit, unless another connection has done so.
+    fileprivate func resume(_ entry: Entry) -> Entry {
+        if let known = entries[entry.key] {
+            known.lastUse = loop.now
+            return known
+        }
+        if entries.count >= Self.entriesMax { reportUses(keepsEntries: false) }
+        entries[entry.key] = entry
+        entry.isListed = true
+        entry.reportedUse = loop.now
+        entry.lastUse = loop.now
+        report(entry)
+        return entry
+    }
+
+    /// Call it every five seconds, after `keepOpen` for all connections.
+    func finishRound() { reportUses(keepsEntries: true) }
+
+    /// Forgets the visits that nobody has used since their last report.
+    private func reportUses(keepsEntries: Bool) {
+        entries = entries.filter { _, entry in
+            let wasUsed = entry.lastUse > entry.reportedUse
+            if wasUsed { report(entry) }
+            entry.isListed = wasUsed && keepsEntries
+            return entry.isListed
+        }
+    }
+
+    private func report(_ entry: Entry) {
+        guard unsent.count < Self.unsentMax else {
+            if lossWarning.isDue(loop.now) { log.warn(.proxy, "visits are not recorded, because the supervisor does not answer") }
+            return
+        }
+        var report = entry.report
+        report.first = unixMilliseconds(entry.reportedUse)
+        report.last = max(report.first, unixMilliseconds(entry.lastUse))
+        entry.reportedUse = entry.lastUse
+        unsent.append(report)
+        if !sendTimer.isScheduled { sendTimer.schedule(at: max(nextSend, loop.now)) }
+    }
+
+    private func unixMilliseconds(_ time: Instant) -> UInt64 {
+        (SystemClock.unixNanoseconds &- (SystemClock.now.nanoseconds &- time.nanoseconds)) / 1_000_000
+    }
+
+    private func send() {
+        nextSend = loop.now + Self.sendPause
+        if supervisor.isBehind { return sendTimer.schedule(at: nextSend) }
+        supervisor.send(FeatureRequest.visits(exchange(&unsent, with: [])))
+    }
+}

@@ -1,0 +1,113 @@
+"""The history of access: reading it, filling its store, and visitors by the thousand."""
+
+import base64
+import hmac
+import json
+import re
+import time
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+from peer.http1 import Connection, request, wait_until
+from support.api import admin_port
+from support.domain import DEADLINE
+from support.events import call
+from support.tokens import SECRET, token
+
+STORE_BYTES = 56 << 20
+FILE_BYTES = STORE_BYTES // 256
+CONNECTIONS = 8
+PIPELINED = 50
+
+
+def visits(node: Any, subject: str = "", **query: str) -> list[dict[str, Any]]:
+    """The oldest first."""
+    return list(call(node, "GET", "visits?" + urlencode({"subject": subject, "limit": 1_000, **query}))["items"][::-1])
+
+
+def wait_visit(node: Any, visitor: str, event: str = "connected", timeout: float = DEADLINE) -> Any:
+    def find() -> list[dict[str, Any]]:
+        return [one for one in visits(node, visitor) if one["event"] == event]
+
+    return wait_until(find, timeout, lambda: (visitor, event, visits(node)), 0.2)[-1]
+
+
+def measured(node: Any, name: str) -> float:
+    text = request(admin_port(node), target="/metrics", host="localhost", timeout=DEADLINE).body.decode()
+    return float(re.findall(rf"^{name} (\S+)$", text, re.MULTILINE)[0])
+
+
+def sealed(text: str) -> bytes:
+    """A line as the stores of events and visits write it."""
+    checksum = 0xCBF29CE484222325
+    for byte in text.encode():
+        checksum = (checksum ^ byte) * 0x100000001B3 & 0xFFFFFFFFFFFFFFFF
+    return f"{text}\t{checksum:x}\n".encode()
+
+
+def fill_store(state: Path, party: Callable[[int], tuple[str, str]], size: int = STORE_BYTES) -> int:
+    """Writes visits of the last four weeks, and returns their number. `party` gives each one's visitor and tenant's endpoint."""
+    state.mkdir(0o700, parents=True, exist_ok=True)
+    (state / "visits").mkdir(0o700)
+    start = int(time.time() - 28 * 86_400) * 1_000
+    count = written = 0
+    for file in range(1, size // FILE_BYTES + 1):
+        with (state / "visits" / f"log1-{file}").open("wb") as output:
+            while written < file * FILE_BYTES - 2_000:
+                visitor, endpoint = party(count)
+                head = f"{endpoint.partition('/')[0]}/ {visitor}\t{endpoint}"
+                for later, facts in enumerate([{"event": "connected"}, {"event": "disconnected", "seconds": 5}]):
+                    rest = json.dumps({**facts, "address": "203.0.113.30", "node": "0a1b2c3d"}, separators=(",", ":"))
+                    written += output.write(sealed(f"{start + count * 10_000 + later * 5_000:012x}{count:012x}\t{head}\t{rest}"))
+                count += 1
+    return count
+
+
+def write_tenants(folder: Path, tenants: Iterable[str]) -> list[object]:
+    """Tenants that sign their own tokens, with SECRET. Returns the server's flags."""
+    folder.mkdir()
+    key = {"hmac_secret_key": SECRET}
+    for tenant in tenants:
+        (folder / f"{tenant}.yaml").write_text(json.dumps({"auth": key, "proxy_auth": key}))
+    return ["--upstream.tenants-dir", folder]
+
+
+def serve_tenants(node: Any, program: Any, port: int, tenants: Iterable[str]) -> None:
+    """Gives each of those tenants the endpoint web, which leads to the demo service at that port."""
+    for tenant in tenants:
+        node.agent(program, token(seconds=3_600), "http", "web", port, "--connect.tenant-id", tenant)
+
+
+def encoded(data: bytes) -> bytes:
+    return base64.urlsafe_b64encode(data).rstrip(b"=")
+
+
+def requests_of(tenant: str, numbers: range) -> Iterator[bytes]:
+    """A JWT library would take longer than the server."""
+    header = encoded(b'{"alg":"HS256"}')
+    expiry = int(time.time()) + 3_600
+    start = f"GET /bytes/1 HTTP/1.1\r\nHost: web.localhost\r\nx-piko-tenant-id: {tenant}\r\nx-piko-authorization: Bearer ".encode()
+    for number in numbers:
+        signed = header + b"." + encoded(f'{{"sub":"holder-{number:06}@example.com","exp":{expiry}}}'.encode())
+        yield start + signed + b"." + encoded(hmac.digest(SECRET.encode(), signed, "sha256")) + b"\r\n\r\n"
+
+
+def invent_holders(node: Any, tenant: str, count: int) -> None:
+    """Each of them visits the tenant's endpoint web once."""
+
+    def visit(first: int) -> None:
+        requests = list(requests_of(tenant, range(first, count, CONNECTIONS)))
+        with Connection(node.address, DEADLINE) as client:
+            for start in range(0, len(requests), PIPELINED):
+                batch = requests[start : start + PIPELINED]
+                client.send(b"".join(batch))
+                for _ in batch:
+                    head = client.read_until(b"\r\n\r\n")
+                    assert head.startswith(b"HTTP/1.1 200"), head
+                    client.read_exactly(1)
+
+    with ThreadPoolExecutor(CONNECTIONS) as pool:
+        list(pool.map(visit, range(CONNECTIONS)))
