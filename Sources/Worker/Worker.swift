@@ -241,6 +241,7 @@ final class Worker {
         telemetry.streams(tunnels.streamCount)
         tunnels.countTime()
         connections.countProgress()
+        ports.proxy.visits.finishRound()
         streams.review()
         overload.memory.review()
         publishTimer?.schedule(after: Self.publishInterval)

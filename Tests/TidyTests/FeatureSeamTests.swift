@@ -26,6 +26,7 @@ import Testing
             "WorkerFleet": ["Worker", "ProxyPort", "ProxyConnection", "UpstreamPort"], "DeviceTokens": ["Authentications"],
             "OrderRequest": ["AdminConnection", "AdminTarget"],
         ],
+        "Worker/Visits": ["VisitReporter": ["ProxyPort"], "VisitMark": ["ProxyConnection", "StreamConnection"]],
         "Worker/Leases": ["LeaseTable": ["Worker", "ProxyPort"], "OfferHeader": ["UpstreamConnection"]],
     ]
 

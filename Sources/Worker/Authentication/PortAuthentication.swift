@@ -201,11 +201,9 @@ extension PortAuthentication {
             let permits = endpoint.map { permission.endpoints.permits($0) } ?? permission.endpoints.isUnlimited
             guard permits else { throw .notPermitted }
             try all.refuseRevoked(permission)
-            if users != nil, role == .client { all.sightings.note(permission.identity.marks) }
             return permission
         } catch {
             guard let invite = invite(reaching: target, head, bytes, all) else { throw refusal(error, all) }
-            all.sightings.note(invite.identity.marks)
             return invite
         }
     }
