@@ -79,7 +79,7 @@ extension FeatureRequest {
         case .login:
             guard let question = LoginQuestion(lines: fields.lines(.login)) else { return nil }
             self = .login(question)
-        case .users where fields.has(.visits): self = .visits(fields.lines(.visits).compactMap(VisitReport.init(line:)))
+        case .users: self = .visits(fields.lines(.visits).compactMap(VisitReport.init(line:)))
         case .apiCall:
             guard let request = APICall.request(fields) else { return nil }
             self = request
