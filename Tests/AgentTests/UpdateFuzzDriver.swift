@@ -1,0 +1,1 @@
+../Fuzz/update_text.swift
