@@ -130,7 +130,7 @@ let package = Package(
         library("ServerSettings", ["Base", "Config", "JSON", "Memory", "Migrations", "Text"]),
         library("NodeState", ["Config", "Crypto", "JSON", "Memory", "Migrations", "Reactor", "ServerSettings", "Text"]),
         library("HelperJobs", ["Base", "Config", "JSON", "ServerSettings", "Text"]),
-        library("Documents", ["Base", "Config", "HelperJobs", "JSON", "ServerSettings", "Telemetry", "Text"]),
+        library("Documents", ["Base", "Config", "Fleet", "HelperJobs", "JSON", "ServerSettings", "Telemetry", "Text"]),
         library("Telemetry", ["Base", "JSON", "Memory", "Text"]),
         optimisedLibrary("Records", ["Base", "Crypto", "JSON", "Text"]),
         optimisedLibrary("Gossip", ["Base", "Crypto", "Text"]),
