@@ -1,5 +1,6 @@
 // Devices and other agents: what one node knows, how the views of several nodes merge, and what users see.
 
+package import PikoFleet
 package import PikoJSON
 
 /// Names and values, in the device's order.
@@ -33,6 +34,7 @@ package struct DeviceView: Document {
     package var node = ""
     package var name = ""
     package var tenant: String?
+    package var alias: String?
     package var isEnrolled = false
     package var isOnline = false
     package var isRevoked: Bool?
@@ -49,6 +51,7 @@ package struct DeviceView: Document {
     package var allows: [String]?
     package var lastOrder: JSONValue?
     package var isUnsaved: Bool?
+    private var update: JSONValue?
 
     package static let unsavedAdvice = "once enrolment has stopped, a restart locks such a device out; make its state_dir writable first"
 
@@ -62,6 +65,7 @@ package struct DeviceView: Document {
     package mutating func map(_ fields: inout Fields) {
         fields.map("name", &name)
         fields.optional("tenant", &tenant)
+        fields.optional("alias", &alias)
         fields.map("enrolled", &isEnrolled)
         fields.map("online", &isOnline)
         fields.optional("revoked", &isRevoked)
@@ -78,7 +82,11 @@ package struct DeviceView: Document {
         fields.optional("allows", &allows, "The orders that it takes.")
         fields.map("order", &lastOrder)
         fields.optional("unsaved", &isUnsaved, "True if the device could not save its identity.")
+        fields.optional("update", &update)
     }
+
+    /// Nil if the device has never had an update.
+    package var updateReport: UpdateReport? { update.map(UpdateReport.init(json:)) }
 
     /// TENANT/NAME, or NAME.
     package var key: String { tenant.map { "\($0)/\(name)" } ?? name }
@@ -90,6 +98,7 @@ package struct DeviceView: Document {
         let isBetter = other.isOnline == isOnline ? other.lastSeen > lastSeen : other.isOnline
         if isBetter { self = other }
         isRevoked = before.isRevoked ?? other.isRevoked
+        alias = alias ?? before.alias ?? other.alias
         guard before.isOnline, other.isOnline else { return }
         instances = Set(before.instances + other.instances).sorted()
         endpoints = Set(before.endpoints + other.endpoints).sorted()
@@ -101,6 +110,7 @@ package struct DeviceDocument: Document {
     package var state = DeviceState.offline
     package var lastSeen: DateTime?
     package var tokenExpires: DateTime?
+    package var update: DeviceUpdate?
 
     package init() {}
 
@@ -108,6 +118,7 @@ package struct DeviceDocument: Document {
         self.view = view
         self.view.endpoints.sort()
         state = view.state
+        update = view.updateReport.map(DeviceUpdate.init(report:))
         lastSeen = view.isOnline ? nil : DateTime(unixSeconds: view.lastSeen)
         tokenExpires = view.tokenExpiry.map(DateTime.init(unixSeconds:))
     }
@@ -115,11 +126,13 @@ package struct DeviceDocument: Document {
     package mutating func map(_ fields: inout Fields) {
         fields.map("name", &view.name)
         fields.map("tenant", &view.tenant)
+        fields.map("alias", &view.alias, "Paths take it in place of the name.")
         fields.map("state", &state)
         fields.map("enrolled", &view.isEnrolled)
         fields.map("last_seen", &lastSeen, "Null while it is online.")
         fields.map("node", &view.node, "The node that has it, or had it last.")
         fields.map("version", &view.version)
+        fields.map("update", &update, "Null if it has never had an update.")
         fields.map("host", &view.host)
         fields.map("address", &view.address)
         fields.map("config", &view.config, "A digest of its configuration.")

@@ -29,6 +29,8 @@ final class NodeParts {
     let records: RecordStore
     /// The node's new address, until `node.yaml` has it.
     var unsavedMove: AddressMove?
+    /// The fleet keeps it current.
+    var aliases = AliasBook()
     /// Gets each line of the audit log.
     var audited: (AuditEntry, Caller) -> Void = { _, _ in }
     /// Gets each endpoint of an offline device that was forgotten or revoked. `lastServed` is in seconds since 1970.

@@ -8,7 +8,7 @@ import PikoText
 import PikoWire
 
 enum DeviceRevocation {
-    private static let tenantFlag = FlagSpec(name: "tenant-id", placeholder: "TEXT", help: "The tenant that owns it.")
+    private static let tenantFlag = FleetCommands.tenantFlag
 
     static let command = ManageCommand.spec(
         "revoke", "Lock a device out permanently.", "Closes the device's tunnels at all nodes. Its key can't enrol again.",
@@ -22,10 +22,8 @@ enum DeviceRevocation {
         ExampleSpec("piko fleet stop-enrolment image-1", "Once all devices of an image are online:"))
 
     static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
-        try command.refuseEmpty(tenantFlag.name)
-        let tenant: String = try command.value("tenant-id") ?? ""
-        if command.verb == stopEnrolment.name { return try endToken(command, of: tenant) }
-        let path = command.path(in: "devices") + "/revocation?" + PercentText.query([("tenant", tenant)])
+        if command.verb == stopEnrolment.name { return try endToken(command, of: try FleetCommands.tenant(of: command)) }
+        let path = try FleetCommands.apiPath(command, "revocation")
         return command.print(try command.client.call(.post, path), saying: "Revoked \(command.name).")
     }
 

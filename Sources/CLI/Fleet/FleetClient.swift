@@ -72,14 +72,17 @@ final class FleetClient {
 
     /// What devices have reported of an order, by key. Nodes that don't answer are left out.
     func results(of id: String) -> [String: JSONValue] {
-        var results: [String: JSONValue] = [:]
+        var views: [String: DeviceView] = [:]
+        var ends: [String: JSONValue] = [:]
         for node in nodes {
             for facts in (try? get("order-\(id)", from: node))?["devices"]?.array ?? [] {
-                let key = DeviceView(facts, node: node).key
-                if results[key].map({ $0.text("state") == "running" }) ?? true { results[key] = facts["order"] }
+                let view = DeviceView(facts, node: node)
+                views[view.key, default: view].merge(view)
+                if view.lastOrder?.text("state") != "running" { ends[view.key] = view.lastOrder }
             }
         }
-        return results
+        // A node that the device has left still has an earlier stage.
+        return views.compactMapValues(\.lastOrder).merging(ends) { $1 }
     }
 
     private func get(_ page: String?, from node: String) throws(CommandFailure) -> JSONValue {

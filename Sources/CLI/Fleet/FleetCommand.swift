@@ -16,6 +16,10 @@ enum FleetCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         if invocation.command == .fleetKey { return Output.print(try enrolmentToken(invocation)) ? 0 : 1 }
         var config = try ConfigurationFile.load(FleetToolConfig.self, invocation, environment: ProgramEnvironment.variables)
+        if invocation.command == .fleetApply, config.reverts != invocation.arguments.isEmpty {
+            Output.complain("piko: fleet update needs either FILE or --revert\n")
+            return 2
+        }
         if config.status.token.isEmpty { config.status.token = ProgramEnvironment.variables["PIKO_TOKEN"] ?? "" }
         if config.controlSocket.isEmpty {
             config.status.url = LocalAdminPort.url(config.status, invocation)
@@ -106,11 +110,11 @@ enum FleetCommand {
         let columns = invocation.listingColumns(terminal: ControllingTerminal.outputColumns)
         switch invocation.command {
         case .fleetApply:
-            var rollout = try Rollout(file: invocation.arguments[0], config)
+            var rollout = try Rollout(try goal(of: invocation, config), config)
             let (rows, isGood) = try rollout.start()
             // The summary has counted the others.
             let shown = format == .table ? rows.filter { ["failed", "offline", "not allowed"].contains($0.text("result")) } : rows
-            if let columns { return (Listing(["device", "result"], remark: "detail").text(.array(shown), columns: columns), isGood) }
+            if let columns { return (Listing(["device", "result", "alias"], remark: "detail").text(.array(shown), columns: columns), isGood) }
             return (shown.isEmpty ? "" : StatusCommand.text(of: .array(format == .csv ? shown.map(\.visible) : shown), format), isGood)
         case .fleetShow:
             return (StatusCommand.text(of: try find(invocation, client, config).details, format == .table ? .yaml : format), true)
@@ -130,10 +134,16 @@ enum FleetCommand {
         }
     }
 
+    private static func goal(of invocation: Invocation, _ config: FleetToolConfig) throws(CommandFailure) -> RolloutGoal {
+        guard let file = invocation.arguments.first else { return .revert }
+        let isUpdate = invocation.path.last == FleetCommands.update.name
+        return isUpdate ? try RolloutFiles.update(in: file, config) : try RolloutFiles.listeners(in: file)
+    }
+
     private static func listing(_ config: FleetToolConfig) -> Listing {
-        var fields: [ListingField] = ["name", "status", "tenant"]
+        var fields: [ListingField] = ["name", "alias", "status", "tenant"]
         if config.expiresWithin > .zero { fields.append("token_expires") }
-        fields += ["last_seen", "version", "host", ListingField("endpoints", kind: .words), ListingField("labels", kind: .words)]
+        fields += ["last_seen", "version", "update", "host", ListingField("endpoints", kind: .words), ListingField("labels", kind: .words)]
         return Listing(fields, ifEmpty: "No devices found. Make a token that enrols them with: piko fleet key")
     }
 
@@ -158,13 +168,12 @@ enum FleetCommand {
         -> DeviceView
     {
         let name = invocation.arguments[0]
-        let page = try client.devices(onPages: [InventoryPages.page(of: name)])
-        let found = page.values.filter { $0.isCalled(name) && $0.matches(config, now: now) }
-        guard found.count == 1 else {
-            let advice =
-                found.isEmpty ? "no such device; see piko fleet list" : "several tenants have it; add --tenant-id or --without-tenant"
-            throw CommandFailure("\(VisibleText.escaping(name)): \(advice)")
-        }
+        // An alias does not tell its device's page.
+        let isOwnName = DeviceAlias.hasDeviceID(name) || name.contains("@")
+        let listed = try client.list(onPages: isOwnName ? [InventoryPages.page(of: name)] : nil)
+        let found = listed.filter { $0.isCalled(name) && $0.matches(config, now: now) }
+        if found.isEmpty { throw CommandFailure("\(VisibleText.escaping(name)): no such device; see piko fleet list") }
+        guard found.count == 1 else { throw CommandFailure(DeviceView.ambiguity(of: name, among: found)) }
         return found[0]
     }
 
@@ -173,13 +182,10 @@ enum FleetCommand {
     ) {
         guard device.isEnrolled else { throw CommandFailure("only enrolled devices take orders; run piko agent diagnose on that machine") }
         guard device.isOnline else { throw CommandFailure("the device is offline; piko fleet show tells when it was last seen") }
-        let delivery = OrderDelivery(client: client, action: .diagnose, time: .seconds(10))
-        let outcome = try delivery.run([device])[device.key] ?? (false, "")
-        let lines = outcome.detail.split(separator: "\n").map { String($0) }
-        if format == .table { return (lines.map { Diagnosis.plain($0) + "\n" }.joined(), outcome.isDone) }
-        return (
-            StatusCommand.text(of: JSONValue(fields: ["ok": .bool(outcome.isDone), "checks": JSONValue(strings: lines)]), format),
-            outcome.isDone
-        )
+        let outcome = try OrderDelivery.run(.diagnose, for: [device], through: client)[device.key]
+        let isDone = outcome?.kind == .done
+        let lines = (outcome?.detail ?? "").split(separator: "\n").map { String($0) }
+        if format == .table { return (lines.map { Diagnosis.plain($0) + "\n" }.joined(), isDone) }
+        return (StatusCommand.text(of: JSONValue(fields: ["ok": .bool(isDone), "checks": JSONValue(strings: lines)]), format), isDone)
     }
 }

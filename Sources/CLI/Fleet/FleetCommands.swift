@@ -1,6 +1,8 @@
 // The commands that enrol, list and change a fleet of devices.
 
 import PikoConfig
+import PikoHelpers
+import PikoText
 
 /// `piko fleet` and the commands below it.
 enum FleetCommands {
@@ -8,11 +10,33 @@ enum FleetCommands {
         name: "fleet", summary: "Enrol, list and configure devices.",
         details: """
             Manages agents on many devices, across the whole cluster (docs/edge.md). On a server's machine, root needs no token. Elsewhere, \
-            diagnose, apply and forget need one from piko token create --manage-fleet; revoke and stop-enrolment need an admin key.
+            diagnose, apply, update and forget need one from piko token create --manage-fleet; name, revoke and stop-enrolment need an \
+            admin key.
             """,
-        subcommands: [key, list, show, diagnose, apply, forget, DeviceRevocation.command, DeviceRevocation.stopEnrolment])
+        subcommands: [
+            key, list, show, DeviceNaming.command, diagnose, apply, update, forget, DeviceRevocation.command,
+            DeviceRevocation.stopEnrolment,
+        ])
 
-    static let device = ArgumentSpec(name: "DEVICE", help: "The device's name, as piko fleet list shows it.")
+    static let device = ArgumentSpec(name: "DEVICE", help: "The device's name or alias, as piko fleet list shows it.")
+    static let tenantFlag = FlagSpec(name: "tenant-id", placeholder: "TEXT", help: "The tenant that owns it.")
+
+    /// Runs one of the commands that use the API.
+    static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
+        command.verb == DeviceNaming.command.name ? try DeviceNaming.run(command) : try DeviceRevocation.run(command)
+    }
+
+    /// Empty without the flag.
+    static func tenant(of command: ManageCommand) throws(CommandFailure) -> String {
+        try command.refuseEmpty(tenantFlag.name)
+        return try command.value(tenantFlag.name) ?? ""
+    }
+
+    /// The route `part` of the command's device.
+    static func apiPath(_ command: ManageCommand, _ part: String) throws(CommandFailure) -> String {
+        let query = PercentText.query([("tenant", try tenant(of: command))])
+        return command.path(in: "devices") + "/\(part)?\(query)"
+    }
 
     private static func flags(_ settings: [Setting<FleetToolConfig>] = []) -> [FlagSpec] {
         (settings + FleetToolConfig.common).map { FlagSpec(SettingKey($0, default: $0.texts(FleetToolConfig()))) }
@@ -54,6 +78,22 @@ enum FleetCommands {
         command: .fleetApply, arguments: [ArgumentSpec(name: "FILE", help: "A YAML file with the key listeners, or - for standard input.")],
         flags: flags(FleetToolConfig.selecting + FleetToolConfig.applying), needsOneOf: ["label", "device", "all"],
         examples: [ExampleSpec("piko fleet apply listeners.yaml --label site=berlin --steps 5%,100%", "Try it on a few devices first:")])
+
+    static let update = CommandSpec(
+        name: "update", summary: "Roll a signed agent out to devices.",
+        details: """
+            Has devices download and run a new agent, in steps, and stops at the first step in which a device fails. A device checks the \
+            signature with its update-keys.pem. It keeps the program only if that is still connected after the trial, so let the command \
+            run to its end. It exits with 1 if a device has missed the update; run it again to finish the job.
+            """,
+        command: .fleetApply,
+        arguments: [ArgumentSpec(name: "FILE", help: "The signed text with the programs' URL and digests.", isOptional: true)],
+        flags: flags(FleetToolConfig.selecting + FleetToolConfig.applying + FleetToolConfig.updating),
+        needsOneOf: ["label", "device", "all"],
+        examples: [
+            ExampleSpec("piko fleet update update --all --steps 5%,100%", "Send the files update and update.sig, to a few devices first:"),
+            ExampleSpec("piko fleet update --revert --device berlin-1", "Return one device to its installed program:"),
+        ])
 
     private static let forget = CommandSpec(
         name: "forget", summary: "Remove an offline device from the list.",

@@ -3,13 +3,29 @@
 internal import PikoBase
 internal import PikoConfig
 internal import PikoDocuments
+internal import PikoFleet
 internal import PikoJSON
 
 extension DeviceView {
     /// Whether the device's report has arrived, so that it can take orders.
     var takesOrders: Bool { !instances.isEmpty }
 
-    func isCalled(_ text: String) -> Bool { text == name || text == key }
+    var hasFailedLastOrder: Bool { lastOrder?.text("state") == "failed" }
+
+    /// The alias with its tenant, like `key`.
+    var aliasKey: String? { alias.map { alias in tenant.map { "\($0)/\(alias)" } ?? alias } }
+
+    func isCalled(_ text: String) -> Bool { [name, key, alias, aliasKey].contains(text) }
+
+    /// The error for a name or alias that these devices share.
+    static func ambiguity(of name: String, among devices: [DeviceView]) -> String {
+        let hasOneOwner = Set(devices.map(\.tenant)).count == 1
+        let advice =
+            hasOneOwner
+            ? "several devices have this alias; rename one with piko fleet name"
+            : "several tenants have it; add --tenant-id or --without-tenant"
+        return "\(VisibleText.escaping(name)): \(advice)"
+    }
 
     func matches(_ config: FleetToolConfig, now: UInt64) -> Bool {
         if config.isWithoutTenant || !config.tenant.isEmpty, tenant ?? "" != config.tenant { return false }
@@ -38,6 +54,8 @@ extension DeviceView {
             "config": config.json,
             "endpoints": isFlat ? .string(endpoints.joined(separator: " ")) : endpoints.json,
             "labels": isFlat ? .string(labels.pairs.map { "\($0.name)=\($0.value)" }.joined(separator: " ")) : labels.json,
+            "alias": alias.json,
+            "update": (updateReport?.summary).json,
         ])
         return isFlat ? row.visible : row
     }
@@ -46,6 +64,7 @@ extension DeviceView {
     var details: JSONValue {
         row(isFlat: false, hasTenants: tenant != nil)
             .updating(fields: ["enrolled": isEnrolled.json, "jti": tokenID?.json, "allows": allows?.json, "last_order": lastOrder])
+            .updating(fields: ["update": DeviceDocument(view: self).update.json])
             .updating(fields: ["warning": isUnsaved == true ? .string("its identity is not saved: \(Self.unsavedAdvice)") : nil])
     }
 }

@@ -45,6 +45,9 @@ struct FleetToolConfig: Configuration {
     var steps: [String] = []
     var trial = Duration.seconds(30)
     var waits = false
+    var reverts = false
+    var signature = ""
+    var keys = ""
 
     init() { status.output = .table }
 
@@ -60,7 +63,7 @@ struct FleetToolConfig: Configuration {
     static let selecting: [Setting<FleetToolConfig>] = [
         Setting("label", list: \.labels, placeholder: "NAME=VALUE", check: DeviceConfig.labelProblem, "Only devices with this label.")
             .restriction,
-        Setting("device", list: \.devices, placeholder: "NAME", isGuard: true, "Only this device."),
+        Setting("device", list: \.devices, placeholder: "NAME", isGuard: true, "Only the device with this name or alias."),
     ]
 
     static let listing: [Setting<FleetToolConfig>] = [
@@ -78,14 +81,20 @@ struct FleetToolConfig: Configuration {
         Setting(
             "steps", list: \.steps, placeholder: "N|N%",
             check: { size(ofStep: $0, total: 1) == nil ? "is not a count or a percentage" : nil },
-            "How many devices have the file after each step. Defaults to 5%,100%."),
+            "How many devices have the change after each step. Defaults to 5%,100%."),
         Setting(
             "trial", \.trial, check: { $0 >= .seconds(1) && $0 <= .seconds(600) ? nil : "must be between 1s and 10m" },
-            "How long a device waits for the listeners to work before it goes back."),
-        Setting("wait", \.waits, "Keep running until offline devices have returned and taken the file."),
+            "How long a device tries the change before it keeps it or goes back."),
+        Setting("wait", \.waits, "Keep running until offline devices have returned and taken the change."),
     ]
 
-    static let schema = Schema<FleetToolConfig>(common + selecting + listing + applying)
+    static let updating: [Setting<FleetToolConfig>] = [
+        Setting("revert", \.reverts, "Return to the installed program. It takes no FILE."),
+        Setting("signature", \.signature, placeholder: "FILE", "The text's signature. Defaults to FILE.sig."),
+        Setting("keys", \.keys, placeholder: "FILE", "Check the signature first, with this copy of the devices' update-keys.pem."),
+    ]
+
+    static let schema = Schema<FleetToolConfig>(common + selecting + listing + applying + updating)
 
     /// How many of `total` devices a step covers. Nil if the text is no step.
     static func size(ofStep text: String, total: Int) -> Int? {

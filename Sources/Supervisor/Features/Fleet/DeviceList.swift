@@ -14,13 +14,14 @@ enum DeviceList {
 
     /// A line for each device that matches or is online: a digit with those bits, the key, a tab, and one of its agent processes.
     static func index(
-        _ entries: [String: InventoryPage.Entry], tenant: String?, _ query: ListQuery, revoked: InventoryPage.Check = { _, _ in false }
+        _ entries: [String: InventoryPage.Entry], tenant: String?, _ query: ListQuery, revoked: InventoryPage.Check = { _, _ in false },
+        alias: (String) -> String? = { _ in nil }
     ) -> [UInt8] {
         var text: [UInt8] = []
         let prefix = tenant.map { $0 + "/" } ?? ""
         for (key, entry) in entries where key.hasPrefix(prefix) {
             var bits = (entry.tunnels.isEmpty ? 0 : isOnline) | (entry.instances.count > 1 ? isDuplicate : 0)
-            if query.search.isEmpty || query.matches([key]) || query.finds(in: entry.facts) && query.matches(texts(entry)) {
+            if query.matches([key, alias(key) ?? ""]) || query.finds(in: entry.facts) && query.matches(texts(entry)) {
                 bits |= isMatch
             }
             if bits == 0 { continue }

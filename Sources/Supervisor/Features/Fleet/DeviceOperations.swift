@@ -33,14 +33,17 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     private let holder: ClusterQuestion
     private let tenants: ClusterQuestion
     private let unsaved: ClusterQuestion
+    private let aliases: AliasRecords
 
     private static let unsavedMax = 100
 
     init(_ parts: NodeParts, _ inventory: InventoryStore, cluster: @escaping () -> Cluster?) {
+        aliases = inventory.aliases
         index = ClusterQuestion("device-index", parts, cluster: cluster) { question in
             guard let query = try? ListQuery(["search": question.text("search")]) else { return [] }
             let entries = inventory.entries(onPage: Int(question.number("page")))
-            return DeviceList.index(entries, tenant: question["tenant"]?.string, query, revoked: inventory.owners.isRevoked)
+            return DeviceList.index(
+                entries, tenant: question["tenant"]?.string, query, revoked: inventory.owners.isRevoked, alias: inventory.aliases.alias)
         }
         facts = ClusterQuestion("device-facts", parts, cluster: cluster) { question in
             let keys = question["keys"]?.allStrings ?? []
@@ -142,7 +145,8 @@ struct DeviceOperations: OperationSource, AgentDirectory {
             for (node, bytes) in answers.sorted(by: { $0.key < $1.key }) {
                 let list = (try? JSONValue.parse(bytes.span, bytesMax: .max))?.array ?? []
                 for (key, facts) in zip(keys, list) where facts != .null {
-                    let view = DeviceView(facts, node: node)
+                    var view = DeviceView(facts, node: node)
+                    view.alias = aliases.alias(of: key)
                     found[key, default: view].merge(view)
                 }
             }
@@ -150,9 +154,15 @@ struct DeviceOperations: OperationSource, AgentDirectory {
         }
     }
 
-    func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void) {
+    /// The key of the device whose name or alias is in the call's path.
+    func key<Input, Answer>(in call: Call<Input, Answer>) -> String {
         let tenant = call.query["tenant"] ?? ""
-        let key = VisibleText.escaping((tenant.isEmpty ? "" : tenant + "/") + call.name)
+        let name = VisibleText.escaping((tenant.isEmpty ? "" : tenant + "/") + call.name)
+        return aliases.book.device(called: name) ?? name
+    }
+
+    func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void) {
+        let key = key(in: call)
         fetch([key], from: facts.liveNodes) { devices, _ in
             guard let device = devices[key] else { return call.refuse(Refusal(.unknown, "no device is called \(key)")) }
             found(key, device)
@@ -161,6 +171,7 @@ struct DeviceOperations: OperationSource, AgentDirectory {
 
     private func forgetEverywhere(_ key: String, _ device: DeviceDocument, _ call: Call<NoInput, DoneDocument>) {
         guard !device.view.isOnline else { return call.refuse(Refusal(.conflict, "\(key) is online; stop or revoke it first")) }
+        aliases.release([key])
         forgetting.ask(JSONValue(fields: ["key": .string(key)]), of: facts.liveNodes + facts.nodes(.unreachable)) { answers, failures in
             let problems = answers.filter { !$0.value.isEmpty }.mapValues { String(decoding: $0, as: UTF8.self) }
             let nodes = NodesDocument(

@@ -3,6 +3,7 @@
 // A record has a device's facts and names the node that lists it. While that node is gone, the first live node lists the device instead.
 
 import PikoBase
+import PikoFleet
 import PikoJSON
 import PikoReactor
 import PikoRecords
@@ -27,7 +28,7 @@ final class DeviceRecords {
     private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in work() }
 
     private static let kind = RecordKind("device")
-    private static let lastingFacts = ["host", "version", "labels", "endpoints", "config", "jti", "unsaved", DeviceOwners.fact]
+    private static let lastingFacts = ["host", "version", "labels", "endpoints", "config", "jti", "unsaved", "update", DeviceOwners.fact]
     private static let delay = Duration.seconds(1)
     private static let countInterval = Duration.seconds(2)
     private static let batchMax = 256
@@ -133,6 +134,9 @@ final class DeviceRecords {
         // Another node was told to forget it.
         if record != nil, stored == nil, !wasReported, inventory.forget(key) { return nil }
         guard let facts = JSONValue(document: entry.facts) else { return nil }
+        let update = facts["update"].flatMap { UpdateReport(json: $0).state }
+        // Its steps don't last.
+        if stored != nil, update == .downloading || update == .onTrial { return nil }
         if let known = stored?["facts"], Self.lastingFacts.allSatisfy({ known[$0] == facts[$0] }) { return nil }
         let kept = JSONValue.object(facts.allMembers.filter { $0.name != "order" })
         let value = JSONValue(fields: ["node": .string(store.nodeID), "seen": .count(entry.seen), "facts": kept]).documentBytes

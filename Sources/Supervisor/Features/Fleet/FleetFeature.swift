@@ -55,6 +55,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
 
     func start() {
         inventory.start()
+        inventory.aliases.readAll()
         duplicates.start()
         inventory.removeAgents(of: inventory.owners.endedNames(records.records(of: .tenant).map(\.key)), isNews: false)
         shared.membersChanged()
@@ -77,6 +78,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     func recordsStateChanged() { shared.membersChanged() }
     func recordsChanged(_ keys: [RecordKey]) {
         inventory.removeAgents(of: inventory.owners.endedNames(keys), isNews: true)
+        inventory.aliases.recordsChanged(keys)
         shared.recordsChanged(keys)
         removed.recordsChanged(keys)
     }
@@ -102,7 +104,8 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         let reports = [StatusRoute.devices, .devicePage].map { route in
             Operation(status: route) { [inventory] path, reply in reply(inventory.report(page: path.dropFirst(route.rawValue.count))) }
         }
-        return devices.operations + enrolment.operations + reports + [Operation(command: "devices", run: command)]
+        let naming = AliasOperations(aliases: inventory.aliases, devices: devices)
+        return devices.operations + naming.operations + enrolment.operations + reports + [Operation(command: "devices", run: command)]
     }
 
     var agents: any AgentDirectory { devices }
@@ -135,20 +138,23 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     }
 
     private func carryOut(_ order: FleetOrder?, _ reply: @escaping (Report) -> Void) {
-        guard var order else { return reply(.failure(400, "unknown action; apply, diagnose and forget are known")) }
+        guard var order else { return reply(.failure(400, "unknown action; apply, diagnose, update, revert and forget are known")) }
         let wanted = Array(exchange(&order.devices, with: []).prefix(Self.devicesPerOrderMax))
         guard order.json.documentBytes.count <= PushedListeners.bytesMax + 2_048 else {
             return reply(.failure(400, "the order is too large"))
         }
         guard inventory.isRunning else { return reply(.failure(503, "the node is being upgraded; try again")) }
         let reached = wanted.filter { order.action == .forget ? inventory.forget($0) : send(order, to: $0) }
-        if !reached.isEmpty {
-            audit(order, reached: reached)
+        if order.action == .forget { inventory.aliases.release(reached) }
+        // The command repeats an update until it has ended. That is no news for a device that has reported the order.
+        let informed = reached.filter { order.id == nil || inventory[$0]?.order != order.id }
+        if !informed.isEmpty {
+            audit(order, reached: informed)
             log.info(.server, "fleet order") {
                 $0.field("action", order.action.name)
                 $0.field("author", order.author ?? "")
                 if case .apply(_, let digest, _) = order.action { $0.field("config", digest) }
-                $0.field("devices", reached)
+                $0.field("devices", informed)
             }
         }
         // A repeated order reaches no device, but must fail too. 503 would make the worker repeat it.
@@ -162,7 +168,9 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private func audit(_ order: FleetOrder, reached: [String]) {
         let object: String
         switch order.action {
-        case .diagnose, .update, .revert: return
+        case .diagnose: return
+        case .update(let update, _): object = (try? UpdateText(Array(update.text.utf8))).map { "\($0.version)/\($0.serial)" } ?? ""
+        case .revert: object = ""
         case .apply(_, let digest, _): object = digest
         case .forget: object = reached.map { NameSearch.ownName($0) }.joined(separator: " ")
         }

@@ -81,8 +81,8 @@ struct InventoryPage {
         let news = facts.allMembers.filter { $0.name != "instance" } + [entry.openEndpoints]
         let before = entry.facts
         var known = JSONValue(document: before)?.allMembers ?? []
-        // A device's report has this fact only while it holds.
-        if facts["instance"] != nil { known.removeAll { $0.name == "unsaved" } }
+        // A device's report has these facts only while they hold.
+        if facts["instance"] != nil { known.removeAll { $0.name == "unsaved" || $0.name == "update" } }
         entry.facts = JSONValue.object(known).updating(news).documentBytes
         var dropped = fits(entry) ? 0 : makeRoom(for: entry, key)
         if !fits(entry) {
@@ -152,10 +152,13 @@ struct InventoryPage {
     }
 
     /// Appends the entries as JSON objects, each followed by a comma. `order`: only those that have reported this order.
-    func appendReport(to text: inout [UInt8], order: String? = nil, revoked: Check = { _, _ in false }) {
+    func appendReport(
+        to text: inout [UInt8], order: String? = nil, revoked: Check = { _, _ in false }, alias: (String) -> String? = { _ in nil }
+    ) {
         for (key, entry) in entries where order == nil || entry.order == order {
             text += entry.currentFacts
             text.removeLast()
+            if let alias = alias(key) { text += ",\"alias\":".utf8 + JSONValue.string(alias).documentBytes }
             text += ",\"last_seen\":\(entry.seen),\"online\":".utf8
             if entry.tunnels.isEmpty {
                 text += "false".utf8

@@ -14,6 +14,7 @@ final class InventoryStore {
     var deviceForgotten: (_ key: String) -> Void = { _ in }
     var entryRemoved: (_ key: String, InventoryPage.Entry) -> Void = { _, _ in }
     let owners: DeviceOwners
+    let aliases: AliasRecords
     private let counters: Counters
     private var pages = [InventoryPage](repeating: InventoryPage(), count: InventoryPages.count)
     private let files: [StateFile]
@@ -36,6 +37,7 @@ final class InventoryStore {
 
     init(_ parts: NodeParts, owners: DeviceOwners, counters: Counters) {
         self.owners = owners
+        aliases = AliasRecords(parts, owners: owners)
         self.counters = counters
         files = (0..<InventoryPages.count).map { StateFile(.devices($0), in: parts.state) }
         timer = CallbackTimer(parts.loop) { [unowned self] in tick() }
@@ -119,7 +121,9 @@ final class InventoryStore {
         }
         var report = Report(status: 200)
         report.body = Array("{\"pages\":\(wanted.isEmpty ? pages.count : 0),\"devices\":[".utf8)
-        for number in wanted { pages[number].appendReport(to: &report.body, order: order, revoked: owners.isRevoked) }
+        for number in wanted {
+            pages[number].appendReport(to: &report.body, order: order, revoked: owners.isRevoked, alias: aliases.alias)
+        }
         if report.body.last == UInt8(ascii: ",") { report.body.removeLast() }
         report.body += "]}".utf8
         return report.body.count > Report.bodyBytesMax ? .tooLong : report

@@ -67,7 +67,8 @@ final class AgentCalls {
             return .object([])
         case "report":
             let report = DeviceReport.members(of: call, isEnrolled: port.authentications.isDevice(tunnel))
-            if report != caller.report { inventory.markChanged(tunnel) }
+            // During a handover, the other process's report may have replaced this one in the inventory.
+            if report != caller.report || caller.order != nil { inventory.markChanged(tunnel) }
             caller.report = report
             return JSONValue(fields: ["order": caller.order.take()?.json])
         default: return refusal("unknown call")

@@ -1,6 +1,7 @@
 // What an agent says about itself. Agents are strangers, so only known members of a bounded size get into the inventory.
 
 import PikoConfig
+import PikoFleet
 import PikoJSON
 import PikoTelemetry
 
@@ -22,12 +23,14 @@ enum DeviceReport {
         guard isEnrolled else { return common.allMembers }
         let order = call["order"].map { order in
             let detail = text(order["detail"], 4_096, keepsLines: true)
-            return JSONValue(fields: ["id": text(order["id"]), "state": text(order["state"]), "detail": detail])
+            let refused: JSONValue? = order["refused"] == .bool(true) ? .bool(true) : nil
+            return JSONValue(fields: ["id": text(order["id"]), "state": text(order["state"]), "detail": detail, "refused": refused])
         }
         let own = JSONValue(fields: [
             "allows": .array((call["allows"]?.array ?? []).prefix(4).map { text($0) }), "config": text(call["config"]),
             "instance": text(call["instance"]), "order": order ?? .null,
             "unsaved": call["unsaved"] == .bool(true) ? .bool(true) : nil,
+            "update": call["update"].map { UpdateReport(json: $0).json },
         ])
         return common.allMembers + own.allMembers
     }
