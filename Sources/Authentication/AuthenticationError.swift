@@ -53,7 +53,7 @@ public enum AuthenticationError: Error, Equatable, Sendable {
         case .invalidAuthorization, .unsupportedType, .invalid(.claimSpellings): .tokenMalformed
         case .expired: .tokenExpired
         case .unknownTenant: .unknownTenant
-        case .notPermitted, .invalid(.noEndpoints): .tokenEndpoint
+        case .notPermitted, .invalid(.noEndpoints), .invalid(.noReach): .tokenEndpoint
         case .invalid(.tooLarge), .invalid(.form), .invalid(.header), .invalid(.critical), .invalid(.claims), .invalid(.claimType): .tokenMalformed
         case .invalid(.algorithm), .invalid(.noKey), .invalid(.needsIdentifier): .tokenUnknownKey
         case .invalid(.signature): .tokenSignature
@@ -87,6 +87,7 @@ public enum TokenProblem: String, Equatable, Sendable, CaseIterable {
     case issuer = "another issuer"
     case audience = "another audience"
     case noEndpoints = "it names no endpoints"
+    case noReach = "its user may not reach this endpoint of the tenant"
     case revoked = "it is revoked"
     case noUser = "this node has no record of the invite"
     case blockedUser = "another owner has its user's name"

@@ -203,7 +203,8 @@ extension PortAuthentication {
             try all.refuseRevoked(permission)
             return permission
         } catch {
-            guard let invite = invite(reaching: target, head, bytes, all) else { throw refusal(error, all) }
+            let invite = try invite(reaching: target, after: error, head, bytes, all)
+            all.sightings.note(invite.identity.marks)
             return invite
         }
     }
@@ -218,21 +219,26 @@ extension PortAuthentication {
             try all.refuseRevoked(permission)
             return permission
         } catch {
-            guard let invite = invite(reaching: target, head, bytes, all) else { throw refusal(error, all) }
-            return invite
+            return try invite(reaching: target, after: error, head, bytes, all)
         }
     }
 
     /// Asked only after these keys have refused the request, so a tenant's own tokens pay nothing for it.
-    /// Any other invite gets the refusal of these keys, which doesn't reveal whether the tenant exists.
     @inline(never)
-    private func invite(reaching target: TenantTarget?, _ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications)
-        -> TokenPermission?
-    {
-        guard let target, !isClosed, all.tenants.hasUsers else { return nil }
-        guard let permission = try? all.proxy.permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
-        guard permission.tenantReach.permits(target.endpoint?.ownBytes, ofTenant: target.tenant.ownerID) else { return nil }
-        return all.revoked.contains(permission.identity.marks, tenant: []) ? nil : permission
+    private func invite(
+        reaching target: TenantTarget?, after error: AuthenticationError, _ head: borrowing Head, _ bytes: Span<UInt8>,
+        _ all: Authentications
+    ) throws(HTTPError) -> TokenPermission {
+        guard let target, !isClosed, all.tenants.hasUsers else { throw refusal(error, all) }
+        guard let invite = try? all.proxy.permission(head, bytes, now: SystemClock.unixSeconds), invite.isInvite else {
+            throw refusal(error, all)
+        }
+        if all.revoked.contains(invite.identity.marks, tenant: []) { throw refusal(error, all) }
+        // An unknown tenant gives the same answer. "Not permitted" would reveal that this one exists.
+        guard invite.tenantReach.permits(target.endpoint?.ownBytes, ofTenant: target.tenant.ownerID) else {
+            throw refusal(.invalid(.noReach), all)
+        }
+        return invite
     }
 }
 
