@@ -194,7 +194,8 @@ extension PortAuthentication {
     /// Refuses a request without a token for the endpoint, as HTTP says it; the permission of one that has it. `endpoint` nil: there
     /// is none to ask for, and a token for some is not enough. `target`: for a client, whose invite may reach a tenant.
     func authorise(
-        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8]?, _ all: Authentications, at target: TenantTarget? = nil
+        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8]?, _ all: Authentications,
+        at target: @autoclosure () -> TenantTarget? = nil
     ) throws(HTTPError) -> TokenPermission? {
         do throws(AuthenticationError) {
             guard isEnabled, let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
@@ -203,7 +204,7 @@ extension PortAuthentication {
             try all.refuseRevoked(permission)
             return permission
         } catch {
-            let invite = try invite(reaching: target, after: error, head, bytes, all)
+            let invite = try invite(reaching: target(), after: error, head, bytes, all)
             all.sightings.note(invite.identity.marks)
             return invite
         }
@@ -211,15 +212,15 @@ extension PortAuthentication {
 
     /// Refuses a request without any good token, whose endpoint is not known.
     @discardableResult
-    func authenticate(_ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications, at target: TenantTarget? = nil)
-        throws(HTTPError) -> TokenPermission?
-    {
+    func authenticate(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications, at target: @autoclosure () -> TenantTarget? = nil
+    ) throws(HTTPError) -> TokenPermission? {
         do throws(AuthenticationError) {
             guard let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
             try all.refuseRevoked(permission)
             return permission
         } catch {
-            return try invite(reaching: target, after: error, head, bytes, all)
+            return try invite(reaching: target(), after: error, head, bytes, all)
         }
     }
 

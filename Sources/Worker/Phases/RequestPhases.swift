@@ -328,6 +328,8 @@ struct RequestPhases {
 
     private func tokens(_ port: ProxyPort) -> PortAuthentication { target.tenant?.proxy ?? port.authentications.proxy }
 
+    private func ofTenant(_ endpoint: Endpoint?) -> TenantTarget? { target.tenant.map { ($0, endpoint) } }
+
     private func policy(_ port: ProxyPort) -> EndpointPolicy? { port.authentications.visitors.policy(of: target.endpoint, target.tenant) }
 
     private static func waivesToken(_ policy: EndpointPolicy?, _ tenant: Tenant?, isStream: Bool, _ port: ProxyPort) -> Bool {
@@ -369,23 +371,22 @@ struct RequestPhases {
         _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?, _ policy: EndpointPolicy?
     ) throws(HTTPError) -> TokenPermission? {
         if Self.waivesToken(policy, target.tenant, isStream: target.tcp != nil, port) { return nil }
-        let ofTenant: TenantTarget? = target.tenant.map { ($0, endpoint) }
         do throws(HTTPError) {
             if policy?.requiresToken == true, let endpoint, !tokens(port).isEnabled {
                 // A public tenant has no keys of its own.
                 let all = port.authentications
-                guard let permission = try all.proxy.authorise(head, bytes, endpoint: endpoint.bytes, all, at: ofTenant) else {
+                guard let permission = try all.proxy.authorise(head, bytes, endpoint: endpoint.bytes, all, at: ofTenant(endpoint)) else {
                     throw HTTPError(status: 401, reason: "missing authorization", cause: .tokenMissing, hint: "the server needs proxy.auth")
                 }
                 return permission
             }
             guard let endpoint else {
-                try tokens(port).authenticate(head, bytes, port.authentications, at: ofTenant)
+                try tokens(port).authenticate(head, bytes, port.authentications, at: ofTenant(nil))
                 return nil
             }
             // A tenant's own tokens name its endpoints without the tenant.
             let name = target.tenant?.proxy == nil ? endpoint.bytes : endpoint.ownBytes
-            return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications, at: ofTenant)
+            return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications, at: ofTenant(endpoint))
         } catch {
             try draw(addressQuota(head, bytes, port), port)
             throw error
