@@ -67,7 +67,7 @@ final class WorkerConfigurator {
     }
 
     private func send(_ tenant: TenantConfig, to process: WorkerProcess) {
-        process.link.send(tenant.message)
+        process.link.send(PreviousRelease.readable(tenant.message, by: process.link.features))
         noteSent("tenant \(tenant.id)", tenant.flattened, to: process)
     }
 
@@ -99,7 +99,7 @@ final class WorkerConfigurator {
         WorkerSetup(
             index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
             nodeStart: identity.started, directKey: identity.directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys,
-            settings: setup.settings)
+            settings: PreviousRelease.readable(setup.settings, by: process.link.features))
     }
 
     /// Sends the changes. They take effect together, with the final `apply`.
