@@ -1,11 +1,15 @@
 // All that this release does only because the previous one may run beside it. Each release empties `PreviousRelease`, and the compiler
 // then finds the code that has lost its reason. See CONTRIBUTING.md. Pure.
 
+internal import PikoAuthentication
 internal import PikoBase
+internal import PikoConfig
 internal import PikoControl
 internal import PikoDocuments
 internal import PikoGossip
+internal import PikoNodeState
 internal import PikoRecords
+internal import PikoServerSettings
 
 /// How version 0.11.0 differs from this one.
 enum PreviousRelease {
@@ -43,6 +47,60 @@ enum PreviousRelease {
     }
 }
 
+// MARK: - Users' reach into tenants, their addresses, and the keys of rules
+
+extension PreviousRelease {
+    /// It ignores the address, and would let reach outlast a tenant.
+    static func unknownField(ofUserWithEmail email: String, reach: [String]) -> String? {
+        if !email.isEmpty { return "email" }
+        return reach.contains { $0.contains("/") } ? "reach" : nil
+    }
+
+    /// In a rule of `piko rules`, it would not enforce these, or would drop them at the next `add`.
+    static func unknownField(ofAdded rule: EndpointRule) -> String? {
+        let fields: KeyValuePairs = [
+            "token_or_user": rule.acceptsUsers,
+            "allow_group": !rule.login.groups.isEmpty,
+            "public_paths": !rule.login.publicPaths.isEmpty,
+            "timeout": rule.timeout > .zero,
+            "max_body_bytes": rule.bodyBytesMax > 0,
+            "max_request_rate": rule.requestRateMax > 0,
+        ]
+        return fields.first { $0.value }?.key
+    }
+
+    /// It takes `token: or_user` for a mistake.
+    static func cannotRead(_ rules: [EndpointRule]) -> Bool { rules.contains(where: \.acceptsUsers) }
+
+    static func cannotRead(_ config: ServerConfig) -> Bool {
+        cannotRead(config.rules.endpoints) || config.upstream.tenants.contains { cannotRead($0.endpoints) }
+    }
+
+    static func cannotRead(_ values: SettingValues) -> Bool {
+        values.texts.contains { key, texts in key.hasSuffix("endpoints") && cannotRead(texts.map(GuardList.entry)) }
+    }
+
+    /// Its workers would end at `token: or_user`. They hold only connections that had a token, so `required` does as well.
+    static func readable(_ settings: [PikoControl.Setting], by features: ControlFeatures) -> [PikoControl.Setting] {
+        guard isWorker(features) else { return settings }
+        return settings.map { setting in
+            guard setting.key.hasPrefix("endpoints") else { return setting }
+            let parts = setting.value.split(separator: "&token=\(EndpointRule.orUser)", omittingEmptySubsequences: false)
+            return PikoControl.Setting(key: setting.key, value: parts.joined(separator: "&token=\(EndpointRule.required)"))
+        }
+    }
+
+    static func readable(_ message: ControlMessage, by features: ControlFeatures) -> ControlMessage {
+        guard case .tenant(let id, let settings) = message else { return message }
+        return .tenant(id: id, settings: readable(settings, by: features))
+    }
+
+    /// Its workers can only revoke an address for good. They take no new visitors, so that ends just the sessions that they hold.
+    static func update(endingSessionsOf email: String) -> UserUpdate? {
+        TokenDigest.address(Array(email.utf8)).map { .revoked(RevokedToken(mark: $0, tenant: "")) }
+    }
+}
+
 /// Something stored that the previous release would get wrong.
 struct RollbackObstacle {
     /// What that release does with it. Follows "the other version".
@@ -54,6 +112,15 @@ struct RollbackObstacle {
 extension Roster {
     /// Includes the members that are down, because they may return.
     var memberOfEarlierRelease: Entry? { others.first { $0.member.release < .own } }
+
+    /// Like `requireOwnRelease(for:)`, for a reload or an `apply`.
+    func requireOwnRelease(forSetting key: String) throws(ConfigError) {
+        do throws(Refusal) {
+            try requireOwnRelease(for: key)
+        } catch {
+            throw ConfigError(error.message)
+        }
+    }
 
     /// Refuses a change that the previous release could not apply, while a member runs it.
     func requireOwnRelease(for field: String) throws(Refusal) {
