@@ -67,7 +67,7 @@ enum Tree {
         "Datagrams": ["Reactor", "Telemetry", "Memory", "Base"],
         "Tunnels": ["JSON", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "Documents": ["Fleet", "HelperJobs", "ServerSettings", "Config", "Telemetry", "JSON", "Base"],
-        "Owners": ["Documents", "Records", "Gossip", "ServerSettings", "Authentication", "Reactor", "Crypto", "Config", "JSON", "Base"],
+        "Owners": ["Migrations", "Documents", "Records", "Gossip", "ServerSettings", "Authentication", "Reactor", "Crypto", "Config", "JSON", "Base"],
         "Helpers": ["HelperJobs", "ServerSettings", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "JSON", "Memory", "Base"],
         "Piko": ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"],
         "Supervisor": ["Migrations", "Documents", "NodeState", "Owners", "Records", "Fleet", "HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],

@@ -25,7 +25,7 @@ enum AliasLookup {
         let answer = try LoginStatus.reach(filter: alias, profile: given.profile, environment: environment)
         if let error = answer["error"]?.string { throw ProgramError("cannot look up \(alias): \(error)") }
         guard let row = answer.items("online").first(where: { $0["alias"]?.string == alias }) else {
-            if answer["complete"] != .bool(true), answer.items("online").isEmpty {
+            if answer["complete"] != JSONValue.bool(true), answer.items("online").isEmpty {
                 throw ProgramError("cannot look up \(alias): the server can't list what is online now; try again")
             }
             throw ProgramError("\(alias): no online endpoint that you may reach has that alias; see piko status")

@@ -49,6 +49,16 @@ struct LoginStatus {
         return share?.items("online") ?? []
     }
 
+    /// What the user may reach, among the names and aliases that contain `filter`.
+    static func reach(filter: String, profile name: String?, environment: [String: String]) throws(ProgramError) -> JSONValue {
+        guard let profile = try Login.find(name, environment: environment) else {
+            throw ProgramError("you are not logged in; run \(Login.command(for: name))")
+        }
+        var status = LoginStatus(profile: profile, environment: environment)
+        status.filter = filter
+        return try status.rights(.clientToken, at: profile.server.forwardURL)
+    }
+
     /// What the server says about one token. If it can't say, the token's own claims.
     private func rights(_ file: Profile.File, at address: String) throws(ProgramError) -> JSONValue {
         var login = LoginConfig()

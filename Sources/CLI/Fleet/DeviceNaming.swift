@@ -1,5 +1,6 @@
 // `piko fleet name`. It changes the cluster's records, so it uses the API.
 
+internal import PikoBase
 import PikoConfig
 import PikoDocuments
 import PikoHelpers

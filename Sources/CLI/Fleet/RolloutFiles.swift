@@ -19,8 +19,7 @@ enum RolloutFiles {
         } catch {
             throw CommandFailure("\(error)")
         }
-        // Devices store the text, and may run an older version.
-        let text = String(decoding: YAML.storable(bytes), as: UTF8.self)
+        let text = String(decoding: bytes, as: UTF8.self)
         guard JSONValue.string(text).documentBytes.count <= PushedListeners.bytesMax else {
             throw CommandFailure("\(file): is too large; the limit is about \(PushedListeners.bytesMax / 1_024) KB")
         }

@@ -10,6 +10,7 @@ internal import PikoGossip
 internal import PikoNodeState
 internal import PikoRecords
 internal import PikoServerSettings
+internal import PikoText
 
 /// How version 0.11.0 differs from this one.
 enum PreviousRelease {
@@ -85,7 +86,7 @@ extension PreviousRelease {
         guard isWorker(features) else { return settings }
         return settings.map { setting in
             guard setting.key.hasPrefix("endpoints") else { return setting }
-            let parts = setting.value.split(separator: "&token=\(EndpointRule.orUser)", omittingEmptySubsequences: false)
+            let parts = setting.value.pieces(between: "&token=\(EndpointRule.orUser)")
             return PikoControl.Setting(key: setting.key, value: parts.joined(separator: "&token=\(EndpointRule.required)"))
         }
     }

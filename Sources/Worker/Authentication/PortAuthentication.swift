@@ -204,9 +204,7 @@ extension PortAuthentication {
             try all.refuseRevoked(permission)
             return permission
         } catch {
-            let invite = try invite(reaching: target(), after: error, head, bytes, all)
-            all.sightings.note(invite.identity.marks)
-            return invite
+            return try invite(reaching: target(), after: error, head, bytes, all)
         }
     }
 

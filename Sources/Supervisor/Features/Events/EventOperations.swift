@@ -45,6 +45,7 @@ struct EventOperations: OperationSource {
         for head in result.heads { watched.add(JSONValue(document: head) ?? .null) }
         var page = EventPage()
         page.items = result.lines.lines.compactMap(result.lines.event)
+        for index in page.items.indices { page.items[index].alias = parts.aliases.aliasName(of: page.items[index].subject) }
         page.next = result.next
         page.missingNodes = result.missingNodes
         page.watched = watched.periods

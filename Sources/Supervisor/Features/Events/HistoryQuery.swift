@@ -33,6 +33,7 @@ struct HistoryQuery {
         var start = call.now - EventArchive.keptTime
         if let since = call.query["since"] { start = max(start, try DateTime(json: since.json, for: Field("since", DateTime.self)).time) }
         question.subject = call.query["subject"] ?? ""
+        question.realName = parts.aliases.realName(of: question.subject)
         question.first = EventDocument.firstID(at: start)
         if let after = call.query["after"], !after.isEmpty { question.end = after }
         question.limit = query.limit + 1

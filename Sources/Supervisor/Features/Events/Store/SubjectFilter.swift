@@ -20,7 +20,7 @@ struct SubjectFilter: Sendable {
         tenant = name + [UInt8(ascii: "/")]
         realName = question.realName.map { Array($0.utf8) }
         let device = question.realName ?? question.subject
-        devicePrefix = question.realName != nil ? Array("\(device)-".utf8) : nil
+        devicePrefix = DeviceAlias.hasDeviceID(device) ? Array("\(device)-".utf8) : nil
     }
 
     /// A name finds a subject, an owner, a device's endpoints, or a visitor with or without its kind.

@@ -39,6 +39,7 @@ struct VisitOperations: OperationSource {
         query.ask(Self.service, for: call) { result in
             var page = VisitPage()
             page.items = result.lines.lines.compactMap(result.lines.visit)
+            for index in page.items.indices { page.items[index].alias = parts.aliases.aliasName(of: page.items[index].subject) }
             page.next = result.next
             page.missingNodes = result.missingNodes
             return page
