@@ -231,7 +231,10 @@ let package = Package(
             ]),
         tests(
             "AgentTests",
-            ["Agent", "Authentication", "Base", "Config", "Memory", "Reactor", "Telemetry", "TestKit", "Transport", "Tunnels", "Wire"]),
+            [
+                "Agent", "Authentication", "Base", "Config", "Fleet", "Memory", "Reactor", "Telemetry", "TestKit", "Transport", "Tunnels",
+                "Wire",
+            ]),
         tests("KubernetesTests", ["Agent", "Base", "Config", "Kubernetes", "ServerSettings", "Telemetry", "Wire"]),
         .systemLibrary(name: "PikoCMalloc", path: "Tests/CMalloc"),
         .executableTarget(name: "PikoLibraryDriver", dependencies: ["Piko", "PikoCMalloc"], path: "Tests/LibraryDriver", swiftSettings: testSettings),
