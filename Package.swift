@@ -209,8 +209,8 @@ let package = Package(
         tests(
             "CLITests",
             [
-                "CLI", "Config", "Crypto", "Documents", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Reactor", "ServerSettings",
-                "Telemetry", "Text",
+                "Base", "CLI", "Config", "Crypto", "Documents", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Reactor",
+                "ServerSettings", "Telemetry", "Text",
             ]),
         .executableTarget(name: "PikoYAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
         tests("TelemetryTests", ["Base", "JSON", "Memory", "Telemetry"]),

@@ -97,6 +97,7 @@ package enum AgentMain {
     private static func withLogin(_ invocation: Invocation) throws(ProgramError) -> Invocation {
         if [.login, .logout, .status, .agentReload, .agentUpgrade, .agentStop].contains(invocation.command) { return invocation }
         var invocation = invocation
+        if invocation.command == .connect { invocation = try AliasLookup.resolve(invocation, environment: ProgramEnvironment.variables) }
         do throws(ConfigError) {
             if invocation.command == .connect { invocation = try ConnectCommand.forward(invocation) }
         } catch {

@@ -53,6 +53,8 @@ def operations(api):
     found += [("GET", "admin-keys"), ("POST", "admin-keys/{name}"), ("DELETE", "admin-keys/{name}")]
     for method, path in sorted(found, key=lambda one: (one[0] != "PUT", one[0] == "DELETE", "dry-run" not in one[1])):
         body = {"note": "new"} if method in ("PUT", "PATCH") else None
+        if (method, path) == ("PUT", "devices/{name}/alias"):
+            body = {"alias": "berlin"}
         if (method, path) == ("POST", "revocations"):
             body = {"jti": "x", "tenant": "*"}
         if method in ("POST", "PUT") and path.startswith("rules"):

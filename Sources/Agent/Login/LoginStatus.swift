@@ -1,5 +1,6 @@
 // `piko status`. An invite has a token for sharing and one for reaching, and each goes only to its own address.
 
+internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
@@ -76,7 +77,13 @@ struct LoginStatus {
             let fields = token.isEmpty ? [] : ["Authorization: Bearer \(token)"]
             let target = "/_piko/v1/status" + (filter.isEmpty ? "" : "?search=" + PercentText.encode(filter))
             let request = ClientRequest(.get, login.url.pathPrefix + target, host: login.url.authority, fields: fields)
-            let response = try LoginCommand.send(request, login, environment: environment)
+            var response = try LoginCommand.send(request, login, environment: environment)
+            // A tool that logs in to many devices looks up more aliases than the server takes in one second.
+            let deadline = SystemClock.now + .seconds(20)
+            while response.status == 429, SystemClock.now < deadline {
+                usleep(UInt32(250_000 + Random.number() % 750_000))
+                response = try LoginCommand.send(request, login, environment: environment)
+            }
             let body = response.body
             let answer = try? JSONValue.parse(body.span)
             if response.status == 200, let answer, answer["endpoints"]?.array != nil {

@@ -39,7 +39,9 @@ enum LoginStatusText {
             let word = !name.hasPrefix("-") && name.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_./") } ? name : "NAME"
             let flags = (row["udp"] == .bool(true) ? " --udp" : "") + (profile == "default" ? "" : " --profile \(profile)")
             let address = row["url"]?.string ?? (reach == .null ? "-" : "piko connect \(word) PORT\(flags)")
-            return OnlineTable.Row(name: name, address: address, otherAddresses: otherAddresses(row))
+            // An agent can give its endpoint the same name as an alias, but no blank.
+            let title = row["alias"]?.string.map { "\($0) (alias)" } ?? name
+            return OnlineTable.Row(name: title, address: address, otherAddresses: otherAddresses(row))
         }
         let lines = columns.map { OnlineTable.lines(shown, columns: $0) } ?? unwrapped(shown)
         return lines + (isWhole ? [] : ["More endpoints may be online. Narrow the list with: piko status FILTER"])

@@ -6,6 +6,7 @@ package enum ConnectCommand {
         name: ForwardConfig.stdioFlag.name, placeholder: "BOOL", isTruth: true, help: "Use standard input and output in place of PORT.")
 
     static let spec: CommandSpec = {
+        let alias = FlagSpec(name: "alias", placeholder: "BOOL", isTruth: true, help: "NAME starts with a device's alias; look it up first.")
         var spec = CommandSpec(
             name: "connect", summary: "Reach a private service through a local port.",
             details: """
@@ -17,15 +18,16 @@ package enum ConnectCommand {
                 ArgumentSpec(name: "NAME", help: "The endpoint. Write TENANT/NAME for a tenant's."),
                 ArgumentSpec(name: "PORT", help: "Where to listen: a port (on loopback), host:port or unix:PATH."),
             ],
-            flags: Commands.forward.flags.map { $0.name == stdio.name ? stdio : $0 },
+            flags: Commands.forward.flags.map { $0.name == stdio.name ? stdio : $0 } + [alias],
             examples: [
                 ExampleSpec("piko connect ada-db 5432", "Reach a database at localhost:5432:"),
                 ExampleSpec("ssh -o ProxyCommand='piko connect %h --stdio' ada-pi", "Log in to a shared SSH server:"),
                 ExampleSpec("ssh -o ProxyCommand='piko connect acme/%h --stdio' root@box-k7d-ssh", "Log in to a customer's device:"),
+                ExampleSpec("piko connect --alias acme/berlin-1-ssh 2222", "Reach that device by its alias:"),
             ])
         spec.briefFlags = [
             ArgumentSpec(name: "--udp", help: ForwardConfig.udpFlag.help), ArgumentSpec(name: "--stdio", help: stdio.help),
-            LoginCommands.profileRow,
+            ArgumentSpec(name: "--alias", help: alias.help), LoginCommands.profileRow,
         ]
         return spec
     }()

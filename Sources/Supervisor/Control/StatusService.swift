@@ -69,7 +69,7 @@ final class StatusService: OperationSource {
             Operation(status: .endpoints) { [self] in endpoints.json },
             Operation(status: .agentCounts) { [self] in .object(registry.routes.endpoints.map { JSONMember($0.name, .count($0.value)) }) },
             Operation(status: .usage) { [self] in usageReport },
-            Operation(status: .online) { [self] path, reply in reply(online.report(at: path, registry.routes)) },
+            Operation(status: .online) { [self] path, reply in reply(online.report(at: path, registry.routes, aliases: parts.aliases)) },
             Operation(status: .postgresClients) { [self] path, reply in postgres.report(at: path, reply) },
             Operation(status: .history) { [self] in
                 history.report(node: registry.nodeID, current: (clientTotals, parts.loop.now, SystemClock.unixNanoseconds))

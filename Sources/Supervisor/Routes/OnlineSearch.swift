@@ -18,7 +18,7 @@ struct OnlineSearch {
     private var second: UInt64 = 0
     private var spent = Duration.zero
 
-    mutating func report(at path: String, _ routes: RoutingTable) -> Report {
+    mutating func report(at path: String, _ routes: RoutingTable, aliases: AliasBook) -> Report {
         let start = SystemClock.now
         if start.nanoseconds / 1_000_000_000 != second { (second, spent) = (start.nanoseconds / 1_000_000_000, .zero) }
         guard spent < Self.timeMax else { return .busy }
@@ -27,12 +27,20 @@ struct OnlineSearch {
         let filter = String(decoding: words.prefix { $0 != 0x20 }, as: UTF8.self)
         let patterns = words.drop { $0 != 0x20 }.split(separator: 0x20)
         func matches(_ name: String) -> Bool {
-            patterns.contains { Self.matches(name[...].utf8, $0) } && StatusFilter.matches(name, filter: filter)
+            guard patterns.contains(where: { Self.matches(name[...].utf8, $0) }) else { return false }
+            return StatusFilter.matches(name, filter: filter) || StatusFilter.matches(aliases.aliasName(of: name) ?? "", filter: filter)
         }
         let local = routes.localCounts.filter { $0.count > 0 }.map(\.endpoint)
-        let names = (local + routes.remote.reachableEndpoints.filter { routes.localCount($0) == 0 }).filter(matches)
-        let shown = JSONValue(strings: Array(names.prefix(Self.namesMax)))
-        return Report(JSONValue(fields: ["names": shown, "complete": .bool(names.count <= Self.namesMax)]))
+        var names: [String] = (local + routes.remote.reachableEndpoints.filter { routes.localCount($0) == 0 }).filter(matches)
+        // Similar names must not crowd out the endpoint that `piko connect --alias` asks for.
+        if let sought = aliases.realName(of: filter), let index = names.firstIndex(of: sought) { names.swapAt(0, index) }
+        let shown = Array(names.prefix(Self.namesMax))
+        let named: [JSONMember] = shown.compactMap { name in
+            guard let alias = aliases.aliasName(of: name), aliases.realName(of: alias) == name else { return nil }
+            return JSONMember(name, .string(alias))
+        }
+        let isComplete = names.count <= Self.namesMax
+        return Report(JSONValue(fields: ["names": JSONValue(strings: shown), "aliases": .object(named), "complete": .bool(isComplete)]))
     }
 
     private static func matches(_ name: Substring.UTF8View, _ pattern: ArraySlice<UInt8>) -> Bool {

@@ -8,13 +8,17 @@ import PikoReactor
 
 /// The open questions of one worker.
 final class OnlineQuestions {
+    /// `aliases`: by name, for the endpoints of devices that have one.
+    typealias Answer = (_ names: [String], _ aliases: [String: String], _ isComplete: Bool) -> Void
+
     private struct Question {
         var paths: [String]
         var isComplete: Bool
         var names: [String] = []
+        var aliases: [String: String] = [:]
         var report: [UInt8] = []
         let timer: CallbackTimer
-        let done: (_ names: [String], _ isComplete: Bool) -> Void
+        let done: Answer
     }
 
     /// Tells these questions' numbers from those of the admin port.
@@ -32,7 +36,7 @@ final class OnlineQuestions {
     }
 
     /// Calls `done` once, later, and within two seconds.
-    func ask(_ patterns: [String], filter: String, done: @escaping (_ names: [String], _ isComplete: Bool) -> Void) {
+    func ask(_ patterns: [String], filter: String, done: @escaping Answer) {
         let start = "online/" + filter
         var paths = [start]
         // No endpoint has a longer name, or a blank in it.
@@ -56,6 +60,7 @@ final class OnlineQuestions {
         guard let report = try? JSONValue.parse(bytes.span), let names = report["names"] else { return finish(request, isComplete: false) }
         open[request]?.report = []
         open[request]?.names += names.allStrings
+        for member in report["aliases"]?.allMembers ?? [] { open[request]?.aliases[member.name] = member.value.string }
         if report["complete"] == .bool(true) { proceed(request) } else { finish(request, isComplete: false) }
     }
 
@@ -67,6 +72,6 @@ final class OnlineQuestions {
     private func finish(_ request: UInt64, isComplete: Bool) {
         guard let question = open.removeValue(forKey: request) else { return }
         question.timer.cancel()
-        question.done(question.names, isComplete && question.isComplete)
+        question.done(question.names, question.aliases, isComplete && question.isComplete)
     }
 }

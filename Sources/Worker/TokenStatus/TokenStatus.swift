@@ -85,7 +85,8 @@ final class TokenStatus {
         let patterns = (permission.endpoints.names ?? ["*"]).filter { !$0.utf8.contains(EndpointName.separator) }
         let head = [UInt8](copying: bytes)
         let granted = permission.tenantReach.grants.map(\.pattern)
-        questions.ask(patterns.map { prefix + $0 } + granted, filter: filter) { [unowned self, weak connection] names, isComplete in
+        let sought: [String] = patterns.map { prefix + $0 } + granted
+        questions.ask(sought, filter: filter) { [unowned self, weak connection] names, aliases, isComplete in
             // The connection may serve another request by now.
             guard let connection, connection.isRouting, connection.withHeadBytes({ [UInt8](copying: $0) }) == head else { return }
             let permitted = Set(names).filter { name in
@@ -93,7 +94,7 @@ final class TokenStatus {
             }
             let scope = permission.claims.scope
             let claimed = permitted.isEmpty || scope == ClaimScope() ? [:] : claims(permitted)
-            let rows = permitted.sorted().map { row($0, without: prefix, claims: claimed[$0], isOwner: isOwner) }
+            let rows = permitted.sorted().map { row($0, without: prefix, alias: aliases[$0], claims: claimed[$0], isOwner: isOwner) }
             let body = JSONValue(fields: [
                 "user": .string(permission.identity.subject), "expiry": permission.expiry.map { JSONValue(unsigned: $0) },
                 "endpoints": JSONValue(strings: (permission.endpoints.names ?? ["*"]) + granted), "hosts": JSONValue(strings: scope.hosts),
@@ -111,12 +112,13 @@ final class TokenStatus {
     }
 
     /// A client is not told of public ports, because it could use them after its token has ended.
-    private func row(_ name: String, without prefix: String, claims: [ClaimName]?, isOwner: Bool) -> JSONValue {
+    private func row(_ name: String, without prefix: String, alias: String?, claims: [ClaimName]?, isOwner: Bool) -> JSONValue {
         let endpoint = upstream.routes.endpoint(named: name)
         let url = kind(name) ?? .http == .http ? upstream.publicURL(of: endpoint) : tlsURL(of: endpoint)
         let ports = isOwner ? TunnelExposure.publicPorts(of: endpoint, kind: kind(name), claims: claims ?? [], upstream.connections) : []
         return JSONValue(fields: [
             "name": .string(prefix.isEmpty ? name : endpoint.ownName), "url": url.map { .string($0) },
+            "alias": alias.map { JSONValue.string(String($0.dropFirst(prefix.count))) },
             "udp": kind(name) == .udp ? .bool(true) : nil,
             "claims": claims.map { JSONValue(strings: $0.sorted().map(\.text)) },
             "public_ports": ports.isEmpty ? nil : JSONValue(strings: ports),
