@@ -101,6 +101,8 @@ def test_it_has_the_version_of_the_programs(laptop):
     ("connect acme/ --stdio", "TENANT/NAME"),
     ("connect acme/db/x 0", "TENANT/NAME"),
     ("connect acme/db 0 --connect.tenant-id beta", "remove one of the two"),
+    ("connect acme/* 0 --alias", "not an alias"),
+    ("connect berlin 0 --alias --connect.url localhost", "server of your login"),
     ("status acme/*", "without *"),
 ])
 def test_a_wrong_command_line_is_refused(laptop, words, text):
@@ -399,6 +401,23 @@ def test_staff_reach_a_tenant_with_their_own_login(piko, ada, cluster, web):
     for closed in "south/db", "nobody/db":
         with pytest.raises(piko.Refused, match="you may not reach this endpoint of .*, or there is no such tenant"):
             piko.connect(closed)
+
+
+def test_staff_reach_a_device_by_its_alias(ada, cluster, web, program, tmp_path):
+    node = cluster.nodes[0]
+    succeeds("tenants", "put", "east", *node.control)
+    (tmp_path / "enrol.token").write_text(succeeds("tenants", "token", "east", "--fleet", "box", *node.control))
+    flags = ["--connect.tenant-id", "east", "--enrol.token-file", tmp_path / "enrol.token", "--state-dir", tmp_path / "device"]
+    agent = program("agent", "tcp", "{device}-ssh", web.server_port, *flags, *node.agent_flags())
+    device = agent.wait_log("^connected")["endpoint-id"].removesuffix("-ssh")
+    naming = ["fleet", "name", device, "berlin-1", "--tenant-id", "east", *node.control]
+    wait_until(lambda: run_piko(*naming).returncode == 0, DEADLINE, every=0.2)
+    assert "see piko-py status" in ada.run("connect", "--alias", "east/berlin-1-ssh", "--stdio").stderr
+
+    succeeds("users", "change", "ada", "--reach", "east/*", *node.control)
+    ada.callback(succeeds, "users", "change", "ada", "--reach", "", *node.control)
+    wait_until(lambda: f"east/{device}-ssh (alias east/berlin-1-ssh)" in ada.succeeds("status", "berlin"), DEADLINE)
+    assert "200 OK" in ada.succeeds("connect", "--alias", "east/berlin-1-ssh", "--stdio", stdin="GET / HTTP/1.0\r\n\r\n")
 
 
 def test_a_tenant_behind_a_proxy(laptop, cluster, web, peers):

@@ -60,11 +60,13 @@ def _share(given: argparse.Namespace) -> None:
 def _connect(given: argparse.Namespace) -> None:
     if given.stdio == (given.PORT is not None):
         raise ValueError("connect needs either PORT or --stdio")
+    server = _server(given)
+    name = _login.name_of_alias(given.NAME, server) if given.alias else given.NAME
     if given.stdio:
         with _failing_if_interrupted():
-            forward_stdio(connect(given.NAME, server=_server(given)))
+            forward_stdio(connect(name, server=server))
         return
-    name, server = split_tenant(given.NAME, _server(given))
+    name, server = split_tenant(name, server)
     forward = PortForward(Connector(server, Role.CLIENT), name)
     address = run(forward.start(given.PORT))
     with contextlib.suppress(KeyboardInterrupt):
@@ -110,6 +112,7 @@ CONNECT = {
     "NAME": "The endpoint. Write TENANT/NAME for a tenant's.",
     "[PORT]": "Where to listen: a port on loopback, or HOST:PORT.",
     "--stdio": "Use standard input and output in place of PORT.",
+    "--alias": "NAME has a device's alias, as in acme/berlin-1-ssh.",
 }
 COMMANDS = {
     "login": Command(_login.login, "Store a server and a token on this machine.", "login https://piko.example.com", LOGIN | PROFILE),

@@ -1,7 +1,8 @@
-"""`login`, `logout` and `status`."""
+"""`login`, `logout` and `status`, and the lookup of an alias."""
 
 from __future__ import annotations
 
+import dataclasses
 import getpass
 import re
 import shutil
@@ -20,6 +21,7 @@ from ._shares import shares_using
 
 # Of HS256, HS384 and HS512, in Base64.
 SIGNATURE_LENGTHS = (43, 64, 86)
+NAME_PART = re.compile(r"[\w.~/:@-]{0,128}", re.ASCII)
 
 
 class Identity(NamedTuple):
@@ -113,11 +115,12 @@ def logout(given: Namespace) -> None:
 
 def status(given: Namespace) -> None:
     search = given.FILTER or ""
-    if not re.fullmatch(r"[\w.~/:@-]{0,128}", search, re.ASCII):
+    if not NAME_PART.fullmatch(search):
         raise ValueError("FILTER is not a part of an endpoint's name; write a text without *, such as acme/box")
     current = Login(given.profile)
-    share = _rights(given.profile, Role.AGENT, search)
-    reach = _rights(given.profile, Role.CLIENT, search) if current.may_connect else {}
+    server = Server(profile=given.profile)
+    share = _rights(server, Role.AGENT, search)
+    reach = _rights(server, Role.CLIENT, search) if current.may_connect else {}
     facts = [
         ("User", share.get("user")),
         ("Server", current.url),
@@ -125,8 +128,8 @@ def status(given: Namespace) -> None:
         ("May share", ", ".join(share.get("endpoints", []))),
         ("May reach", ", ".join(reach.get("endpoints", []))),
     ]
-    online = {row["name"]: row.get("url", "") for row in reach.get("online", []) + share.get("online", [])}
-    facts += [("Online", f"{name}  {url}".strip()) for name, url in sorted(online.items())]
+    online = {row["name"]: row for row in reach.get("online", []) + share.get("online", [])}
+    facts += [("Online", _describe(row)) for _, row in sorted(online.items())]
     if not (share.get("complete") and reach.get("complete", True)):
         facts.append(("Note", f"the server did not list everything that is online; narrow the list with {PROGRAM} status FILTER"))
     elif not online:
@@ -136,8 +139,30 @@ def status(given: Namespace) -> None:
             print(f"{label:11}{printable(text)}")
 
 
-def _rights(profile: str | None, role: Role, search: str) -> dict[str, Any]:
-    connector = Connector(Server(profile=profile), role)
+def _describe(row: dict[str, Any]) -> str:
+    alias = f" (alias {row['alias']})" if row.get("alias") else ""
+    return f"{row['name']}{alias}  {row.get('url', '')}".strip()
+
+
+def name_of_alias(alias: str, server: Server) -> str:
+    """An alias never routes, so only the endpoint's own name can be dialled."""
+    if server.url:
+        raise ValueError("--alias asks the server of your login, so it can't be combined with --connect.url")
+    if server.tenant_id and "/" not in alias:
+        alias = f"{server.tenant_id}/{alias}"
+    if not (alias and NAME_PART.fullmatch(alias)):
+        raise ValueError("NAME is not an alias; write one such as acme/berlin-1-ssh")
+    reach = _rights(dataclasses.replace(server, tenant_id=None), Role.CLIENT, alias)
+    for row in reach.get("online", []):
+        if row.get("alias") == alias:
+            return str(row["name"])
+    if not (reach.get("complete") or reach.get("online")):
+        raise Error(f"cannot look up {alias}: the server can't list what is online now; try again")
+    raise Error(f"no online endpoint that you may reach has the alias {alias}; see {PROGRAM} status")
+
+
+def _rights(server: Server, role: Role, search: str) -> dict[str, Any]:
+    connector = Connector(server, role)
     answer = run(connector.ask("/_piko/v1/status" + (f"?search={quote(search, safe='')}" if search else "")))
     if answer.head.status == 200 and "endpoints" in answer.document:
         return answer.document
