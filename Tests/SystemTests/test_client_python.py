@@ -405,6 +405,7 @@ def test_staff_reach_a_tenant_with_their_own_login(piko, ada, cluster, web):
 
 def test_staff_reach_a_device_by_its_alias(ada, cluster, web, program, tmp_path):
     node = cluster.nodes[0]
+    assert node.apply({"fleet": {"key": [os.urandom(32).hex()]}}).returncode == 0
     succeeds("tenants", "put", "east", *node.control)
     (tmp_path / "enrol.token").write_text(succeeds("tenants", "token", "east", "--fleet", "box", *node.control))
     flags = ["--connect.tenant-id", "east", "--enrol.token-file", tmp_path / "enrol.token", "--state-dir", tmp_path / "device"]
