@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import getpass
+import random
 import re
 import shutil
 import sys
@@ -21,6 +22,7 @@ from ._shares import shares_using
 
 # Of HS256, HS384 and HS512, in Base64.
 SIGNATURE_LENGTHS = (43, 64, 86)
+RATE_LIMIT_SECONDS = 20
 NAME_PART = re.compile(r"[\w.~/:@-]{0,128}", re.ASCII)
 
 
@@ -163,7 +165,11 @@ def name_of_alias(alias: str, server: Server) -> str:
 
 def _rights(server: Server, role: Role, search: str) -> dict[str, Any]:
     connector = Connector(server, role)
-    answer = run(connector.ask("/_piko/v1/status" + (f"?search={quote(search, safe='')}" if search else "")))
+    path = "/_piko/v1/status" + (f"?search={quote(search, safe='')}" if search else "")
+    deadline = time.monotonic() + RATE_LIMIT_SECONDS
+    # A tool that logs in to many devices looks up more aliases than the server takes in one second.
+    while (answer := run(connector.ask(path))).head.status == 429 and time.monotonic() < deadline:
+        time.sleep(random.uniform(0.25, 1))
     if answer.head.status == 200 and "endpoints" in answer.document:
         return answer.document
     if answer.head.status not in (400, 404, 421):
