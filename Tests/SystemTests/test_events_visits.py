@@ -30,8 +30,7 @@ def start_office(gateway, count, *flags):
     nodes = gateway.grow(count, *flags)
     call(nodes[0], "PUT", "tenants/acme", {"domains": ["acme.localhost"]})
     gateway.connect(nodes[-1])
-    gateway.bob = nodes[0].invite("bob")
-    nodes[-1].agent(gateway.program, gateway.bob, "tcp", "bob-ssh", gateway.service.port)
+    nodes[-1].agent(gateway.program, nodes[0].invite("bob"), "tcp", "bob-ssh", gateway.service.port)
     return call(nodes[0], "POST", "users/ada/invites", {"reach": ["acme/*", "bob-*"]})["token"]
 
 
@@ -66,7 +65,8 @@ def join(gateway):
     name = f"new{len(list(gateway.folder.glob('new*')))}"
     flags = gateway.nodes[0].flags
     kept = flags[flags.index("--cluster.gossip.secret-keys") :][:6]
-    gateway.nodes.append(Member(gateway.folder / name, *kept, "--cluster.join", gateway.nodes[0].ready["gossip_addr"], "--cluster.node-id", name))
+    peer = gateway.nodes[0].ready["gossip_addr"]
+    gateway.nodes.append(Member(gateway.folder / name, *kept, "--cluster.join", peer, "--cluster.node-id", name))
     wait_until(lambda: piko("events", *gateway.nodes[-1].control).returncode == 0, DEADLINE, every=0.2)
     return gateway.nodes[-1]
 
@@ -111,7 +111,7 @@ def test_only_admins_read_visits_and_plain_events_have_none(office):
     assert "token paged" not in json.dumps(admin("GET", "events?limit=1000"))
     assert admin("GET", "visits?open=maybe", status=400)["field"] == "open"
     assert admin("GET", "visits?since=2999-01-01T00:00:00Z")["items"] == []
-    assert "/api/v1/visits" in json.dumps(admin("GET", "openapi.json")["paths"]) or "/visits" in admin("GET", "openapi.json")["paths"]
+    assert "listVisits" in json.dumps(admin("GET", "openapi.json")["paths"])
 
 
 def test_a_holder_stays_text(tmp_path, program, demo):
@@ -159,7 +159,7 @@ def test_a_revocation_for_all_tenants_is_filed_under_its_holder(office):
     assert [one["cause"] for one in events(office.nodes[1], "mallory")] == ["token.revoke"]
 
 
-def test_a_backup_holds_visits_and_changes_but_no_outages(office, program, tmp_path):
+def test_a_backup_holds_visits_and_changes_but_no_outages(office, tmp_path):
     node = office.nodes[0]
     visit(node, holder_token(node, "archived"))
     wait_until(lambda: "token archived" in stored(node) and '"online"' in stored(node, "events"), DEADLINE)
@@ -177,6 +177,7 @@ def test_a_session_keeps_its_length_after_a_killed_worker_and_on_new_nodes(gatew
         began = time.monotonic()
         first.server.wait_log("^stream opened$", client_addr="127.0.0.1", **{"endpoint-id": "bob-ssh"})
         wait_for_length(second, REPORT_SECONDS + 1)
+        assert [len(node.server.logged("^stream opened$")) for node in gateway.nodes] == [1, 1]
         for pid in programs.children_of(first.server.pid):
             if "piko-worker" in str(programs.command_of(pid)):
                 programs.kill(pid, signal.SIGKILL)

@@ -107,6 +107,12 @@ struct ExchangeReport: ~Copyable {
         return telemetry.accessLog.isEnabled ? (entry(client, summary), requestID(client)) : nil
     }
 
+    /// A sibling or node has accepted the client's TCP stream, which now runs as this exchange.
+    static func streamRelayed(_ client: ProxyConnection) {
+        let log = client.port.telemetry.accessLog
+        if !client.isRelayed, log.isEnabled { log.connectionOpened(entry(client, client.summary), requestID: requestID(client)) }
+    }
+
     private static func entry(_ client: ProxyConnection, _ summary: ExchangeSummary) -> AccessEntry {
         var summary = summary
         if case .severalTenants? = client.request.target.choice, summary.cause == .ambiguousEndpoint {

@@ -281,6 +281,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
                 setsCookie = !responseEdits.fields.isEmpty
             }
         }
+        if status == 101, request.target.tcp != nil { ExchangeReport.streamRelayed(self) }
         if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         Visit.editResponse(self, head, bytes)
         if affinityMode == .cookie { AffinityCookie.keepPrivate(head, bytes, for: self, isSetHere: setsCookie) }
