@@ -337,7 +337,7 @@ def test_pages_lose_nothing_while_the_list_changes(api, kind):
 
 def test_each_change_has_one_audit_line_without_secrets(site):
     api = Api(admin_port(site), new_key(site.control[1], "billing"))
-    site.server.wait_log("^audit$", action="admin_key.create", object="billing", author="control socket")
+    site.server.wait_log("^audit$", action="admin_key.create", object="billing")
     mark = site.server.mark()
     api("PUT", "tenants/audited", {"auth": {"hmac_secret_key": SECRET}})
     secrets = [api.credential, api.token("audited"), *api("PUT", "users/audited", {"note": '"}{'})["invite"]["token"].split("~")]

@@ -100,9 +100,9 @@ final class VisitHistory {
     }
 
     private func save() {
-        let hasNews = saved.hadVisits || !open.visits.isEmpty || fetcher.fetchedUntil != .zero
         saved = (parts.loop.now, !open.visits.isEmpty)
-        if hasNews { store.save(OpenVisitFile(open, fetchedUntil: fetcher.fetchedUntil)) }
+        let isInUse = store.storedBytes > 0 || !open.visits.isEmpty || fetcher.fetchedUntil != .zero
+        if isInUse { store.save(OpenVisitFile(open, fetchedUntil: fetcher.fetchedUntil)) }
     }
 
     // MARK: Reports
