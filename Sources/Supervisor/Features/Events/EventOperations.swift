@@ -29,7 +29,8 @@ struct EventOperations: OperationSource {
     var operations: [Operation] {
         [
             Operation(
-                "listEvents", .get("events"), parameters: HistoryQuery.parameters(subject: "A tenant, user, fleet, device, endpoint or node."),
+                "listEvents", .get("events"),
+                parameters: HistoryQuery.parameters(subject: "A tenant, user, fleet, device, endpoint or node."),
                 "List the last 30 days of outages and problems. With an admin key, also changes.", run: list),
             Operation("testWebhook", .post("events/test"), for: .admin, "Send a test message to events.url.", run: sender.test),
         ]
