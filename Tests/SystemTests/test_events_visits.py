@@ -4,6 +4,7 @@
 import contextlib
 import csv
 import json
+import shutil
 import signal
 import time
 
@@ -65,6 +66,8 @@ def join(gateway):
     name = f"new{len(list(gateway.folder.glob('new*')))}"
     flags = gateway.nodes[0].flags
     kept = flags[flags.index("--cluster.gossip.secret-keys") :][:6]
+    (gateway.folder / name / "state").mkdir(0o700, parents=True)
+    shutil.copy(gateway.nodes[0].state / "records.key", gateway.folder / name / "state")
     peer = gateway.nodes[0].ready["gossip_addr"]
     gateway.nodes.append(Member(gateway.folder / name, *kept, "--cluster.join", peer, "--cluster.node-id", name))
     wait_until(lambda: piko("events", *gateway.nodes[-1].control).returncode == 0, DEADLINE, every=0.2)
