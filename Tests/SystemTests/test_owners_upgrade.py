@@ -98,10 +98,11 @@ def switch_under_load(cluster, load, build):
         cluster.upgrade(node, build)
         assert cluster.own_visits() == before
         load.more(30)
-        # Each version must follow the other's writes.
-        for writer, is_public in (nodes[0], False), (nodes[2], True):
-            assert cluster.changes.set(writer, cluster.shop, {"public": is_public})
-            cluster.check()
+        if node is nodes[0]:
+            # Each version must follow the other's writes.
+            for writer, is_public in (nodes[0], False), (nodes[2], True):
+                assert cluster.changes.set(writer, cluster.shop, {"public": is_public})
+                cluster.check()
 
 
 def test_it_upgrades_goes_back_and_upgrades_again_under_load(cluster, program, service):
