@@ -21,7 +21,7 @@ struct OnlineSearch {
     mutating func report(at path: String, _ routes: RoutingTable, aliases: AliasBook) -> Report {
         let start = SystemClock.now
         if start.nanoseconds / 1_000_000_000 != second { (second, spent) = (start.nanoseconds / 1_000_000_000, .zero) }
-        guard spent < Self.timeMax else { return .busy }
+        let isBusy = spent >= Self.timeMax
         defer { spent += SystemClock.now - start }
         let words = Array(path.utf8).dropFirst(Self.path.utf8.count)
         let filter = String(decoding: words.prefix { $0 != 0x20 }, as: UTF8.self)
@@ -30,17 +30,25 @@ struct OnlineSearch {
             guard patterns.contains(where: { Self.matches(name[...].utf8, $0) }) else { return false }
             return StatusFilter.matches(name, filter: filter) || StatusFilter.matches(aliases.aliasName(of: name) ?? "", filter: filter)
         }
+        // Neither similar names nor other users' searches may keep `piko connect --alias` from its endpoint.
+        let sought = aliases.realName(of: filter)
+        if isBusy {
+            guard let sought, matches(sought), routes.localCount(sought) > 0 || routes.remote.listeners(of: sought) > 0 else { return .busy }
+            return Self.report([sought], isComplete: false, aliases)
+        }
         let local = routes.localCounts.filter { $0.count > 0 }.map(\.endpoint)
         var names: [String] = (local + routes.remote.reachableEndpoints.filter { routes.localCount($0) == 0 }).filter(matches)
-        // Similar names must not crowd out the endpoint that `piko connect --alias` asks for.
-        if let sought = aliases.realName(of: filter), let index = names.firstIndex(of: sought) { names.swapAt(0, index) }
-        let shown = Array(names.prefix(Self.namesMax))
-        let named: [JSONMember] = shown.compactMap { name in
+        if let sought, let index = names.firstIndex(of: sought) { names.swapAt(0, index) }
+        return Self.report(Array(names.prefix(Self.namesMax)), isComplete: names.count <= Self.namesMax, aliases)
+    }
+
+    /// Leaves out an alias that two devices have.
+    private static func report(_ names: [String], isComplete: Bool, _ aliases: AliasBook) -> Report {
+        let named: [JSONMember] = names.compactMap { name in
             guard let alias = aliases.aliasName(of: name), aliases.realName(of: alias) == name else { return nil }
             return JSONMember(name, .string(alias))
         }
-        let isComplete = names.count <= Self.namesMax
-        return Report(JSONValue(fields: ["names": JSONValue(strings: shown), "aliases": .object(named), "complete": .bool(isComplete)]))
+        return Report(JSONValue(fields: ["names": JSONValue(strings: names), "aliases": .object(named), "complete": .bool(isComplete)]))
     }
 
     private static func matches(_ name: Substring.UTF8View, _ pattern: ArraySlice<UInt8>) -> Bool {
