@@ -116,8 +116,10 @@ final class FleetClient {
 
     func nodesOfSocket() throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
         let answer = FleetNodes(try askSocket(FleetRequest(page: "0", listsNodes: true)))
+        // Without shared settings, the socket speaks for its own node only.
+        guard let live = answer.live else { return [("local", true)] }
         if !config.status.forward.isEmpty { return [(config.status.forward, true)] }
-        return (answer.live ?? []).map { ($0, true) } + (answer.unreachable ?? []).map { ($0, false) }
+        return live.map { ($0, true) } + (answer.unreachable ?? []).map { ($0, false) }
     }
 
     private func askSocket(_ question: FleetRequest) throws(CommandFailure) -> JSONValue {

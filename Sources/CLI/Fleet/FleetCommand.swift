@@ -114,7 +114,8 @@ enum FleetCommand {
             let (rows, isGood) = try rollout.start()
             // The summary has counted the others.
             let shown = format == .table ? rows.filter { ["failed", "offline", "not allowed"].contains($0.text("result")) } : rows
-            if let columns { return (Listing(["device", "result", "alias"], remark: "detail").text(.array(shown), columns: columns), isGood) }
+            let listing = Listing(["device", "result", "alias"], remark: "detail")
+            if let columns { return (listing.text(.array(shown), columns: columns), isGood) }
             return (shown.isEmpty ? "" : StatusCommand.text(of: .array(format == .csv ? shown.map(\.visible) : shown), format), isGood)
         case .fleetShow:
             return (StatusCommand.text(of: try find(invocation, client, config).details, format == .table ? .yaml : format), true)
