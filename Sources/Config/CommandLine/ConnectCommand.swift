@@ -6,7 +6,7 @@ package enum ConnectCommand {
         name: ForwardConfig.stdioFlag.name, placeholder: "BOOL", isTruth: true, help: "Use standard input and output in place of PORT.")
 
     static let spec: CommandSpec = {
-        let alias = FlagSpec(name: "alias", placeholder: "BOOL", isTruth: true, help: "NAME starts with a device's alias; look it up first.")
+        let alias = FlagSpec(name: "alias", placeholder: "BOOL", isTruth: true, help: "NAME starts with a device's alias.")
         var spec = CommandSpec(
             name: "connect", summary: "Reach a private service through a local port.",
             details: """

@@ -33,7 +33,8 @@ struct OnlineSearch {
         // Neither similar names nor other users' searches may keep `piko connect --alias` from its endpoint.
         let sought = aliases.realName(of: filter)
         if isBusy {
-            guard let sought, matches(sought), routes.localCount(sought) > 0 || routes.remote.listeners(of: sought) > 0 else { return .busy }
+            guard let sought, matches(sought) else { return .busy }
+            guard routes.localCount(sought) > 0 || routes.remote.listeners(of: sought) > 0 else { return .busy }
             return Self.report([sought], isComplete: false, aliases)
         }
         let local = routes.localCounts.filter { $0.count > 0 }.map(\.endpoint)
