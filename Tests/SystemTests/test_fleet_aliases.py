@@ -135,5 +135,6 @@ def test_staff_connect_by_an_alias_that_no_agent_can_take(vendor, boxes, tmp_pat
     vendor.nodes[-1].agent(vendor.program, token, "tcp", "berlin-1-ssh", vendor.ports["http"], "--connect.tenant-id", "acme")
     # More look-ups than a user gets in one second, as from a tool that logs in to many devices.
     with ThreadPoolExecutor(25) as pool:
-        assert {done.stdout for done in pool.map(lambda _: connect("--alias", "acme/berlin-1-ssh"), range(25))} == {"ping"}
+        runs = pool.map(lambda _: connect("--alias", "acme/berlin-1-ssh"), range(25))
+    assert {done.stdout + done.stderr for done in runs} == {"ping"}
     assert vendor.get("berlin-1.acme.localhost", vendor.customer("acme")).status == 502
