@@ -19,8 +19,8 @@ struct AdminHostGate {
 
     /// The reports that the page reads.
     private static let reports: Set<StatusRoute> = [
-        .node, .ports, .routes, .endpoints, .health, .failures, .problems, .history, .certificates, .tunnels, .tunnelsOfEndpoint, .traffic,
-        .clusterHealth, .clusterNodes,
+        .node, .ports, .routes, .endpoints, .health, .failures, .problems, .history, .certificates, .tunnelsOfEndpoint, .clusterHealth,
+        .clusterNodes,
     ]
 
     /// Throws unless the client may use the host at all. `serverName`: the name that the connection was made for.
