@@ -40,6 +40,15 @@ static const uint8_t events_js[] = {
 static const uint8_t start_js[] = {
 #embed "page/start.js"
 };
+static const uint8_t rules_js[] = {
+#embed "page/rules.js"
+};
+static const uint8_t devices_js[] = {
+#embed "page/devices.js"
+};
+static const uint8_t visits_js[] = {
+#embed "page/visits.js"
+};
 static const uint8_t style_css[] = {
 #embed "page/style.css"
 };
@@ -63,6 +72,9 @@ static const struct {
     [CASSETS_PEOPLE_JS] = {people_js, sizeof people_js},
     [CASSETS_EVENTS_JS] = {events_js, sizeof events_js},
     [CASSETS_START_JS] = {start_js, sizeof start_js},
+    [CASSETS_RULES_JS] = {rules_js, sizeof rules_js},
+    [CASSETS_DEVICES_JS] = {devices_js, sizeof devices_js},
+    [CASSETS_VISITS_JS] = {visits_js, sizeof visits_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
 };

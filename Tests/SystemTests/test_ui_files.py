@@ -11,7 +11,7 @@ PAGE = ROOT / "Sources/CAssets/page"
 POLICY = ("default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; base-uri 'none'; form-action 'none'; "
           "frame-ancestors 'none'")
 FILES = [("", "index.html", "text/html; charset=utf-8"), ("app.js", "app.js", "text/javascript; charset=utf-8"),
-         *((f"{name}.js", f"{name}.js", "text/javascript; charset=utf-8") for name in ("lists", "client", "views", "dialog", "endpoints", "people", "events", "start")),
+         *((f"{name}.js", f"{name}.js", "text/javascript; charset=utf-8") for name in ("lists", "client", "views", "dialog", "endpoints", "people", "events", "start", "rules", "devices", "visits")),
          ("health.js", "health.js", "text/javascript; charset=utf-8"), ("tables.js", "tables.js", "text/javascript; charset=utf-8"), ("style.css", "style.css", "text/css; charset=utf-8"),
          ("icon.svg", "icon.svg", "image/svg+xml")]
 

@@ -128,13 +128,14 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     browser.wait(lambda: "Who has access" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
     press(browser, "Protect")
     # This server has no login and no tenants.
-    assert [one.get_attribute("name") for one in browser.find_elements(By.CSS_SELECTOR, "dialog [name]")] == ["allow_ip", "require_token"]
+    offered = [one.get_attribute("name") for one in browser.find_elements(By.CSS_SELECTOR, "dialog [name]")]
+    assert offered == ["allow_ip", "token", "timeout", "max_body_bytes", "max_request_rate"]
     assert_fits(browser, "protect")
     fill(browser, allow_ip="the office")
-    press(browser, "Protect")
+    press(browser, "Add rule")
     browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "[name=allow_ip][aria-invalid]"), "the field at fault")
     fill(browser, allow_ip="203.0.113.0/24")
-    press(browser, "Protect")
+    press(browser, "Add rule")
     browser.wait(lambda: far.get("ada-wiki").status == near.get("ada-wiki").status == 403, "a stranger's refusal")
     browser.wait(lambda: "needs an address in 203.0.113" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
     browser.wait(lambda: browser.text("#endpoint-access.good") == "protected: allow list", lambda: browser.text("#endpoint-marks"))
@@ -166,7 +167,7 @@ def test_protect_offers_a_login_and_tenants_where_they_exist(team: Team, browser
     press(browser, "Protect")
     assert browser.find_elements(By.CSS_SELECTOR, "dialog [name=without_tenant]")
     fill(browser, allow_email="ada@example.com")
-    press(browser, "Protect")
+    press(browser, "Add rule")
     browser.wait(lambda: browser.text("#endpoint-access.good") == "protected", lambda: browser.text("dialog"))
 
 

@@ -32,7 +32,10 @@
 #define CASSETS_ENDPOINTS_JS 18
 #define CASSETS_EVENTS_JS 19
 #define CASSETS_START_JS 20
-#define CASSETS_COUNT 21
+#define CASSETS_RULES_JS 21
+#define CASSETS_DEVICES_JS 22
+#define CASSETS_VISITS_JS 23
+#define CASSETS_COUNT 24
 
 /* The length of a file; 0 when there is none of this number. */
 size_t cassets_length(int file);

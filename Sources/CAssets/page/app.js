@@ -3,14 +3,16 @@
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
 import { api, ask, forgetKey, hosts, nodeLabel, session, takeKey } from "./client.js";
+import { deviceTable } from "./devices.js";
 import { drawEndpoint, endpointTables } from "./endpoints.js";
 import { eventTables } from "./events.js";
 import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize } from "./health.js";
-import { deviceTable, portTable, routeTable } from "./lists.js";
+import { portTable, routeTable } from "./lists.js";
 import { tenantTable, userTable } from "./people.js";
 import { drawStart } from "./start.js";
 import { Chart, Table, age, bytes, count, element, latency, listed, moment, number, percent, rate, setLink, setText, withMoments } from "./tables.js";
 import { currentView, linkTo, showView } from "./views.js";
+import { visitTables } from "./visits.js";
 
 const EVERY = 2000;              // between two rounds
 const TOLD_EVERY = 10_000;       // for what changes seldom and is long: routes and certificates
@@ -347,6 +349,7 @@ const tables = {
   ], { pageSize: 10 }),
   ...endpointTables,
   ...eventTables,
+  ...visitTables,
   failures: new Table($("failures"), "Last failures of requests and agents", [
     { name: "Last", value: (row) => -row.ago, text: (row) => moment(row.last), kind: () => "name", isRanked: true, title: (row) => `${age(row.ago)} ago` },
     { name: "Endpoint", value: (row) => row.key, text: (row) => row.key || "–", kind: () => "name", title: (row) => row.key },

@@ -1,7 +1,7 @@
 // The page's one dialog: details, forms, confirmations, and secrets that are shown once.
 
 import { nodeLabel, session } from "./client.js";
-import { element, setFacts, setText } from "./tables.js";
+import { element, setText } from "./tables.js";
 
 const dialog = document.getElementById("dialog");
 let isSending = false;
@@ -9,6 +9,7 @@ let isSending = false;
 dialog.addEventListener("cancel", (event) => { if (isSending) event.preventDefault(); });
 // A secret must not stay in the document.
 dialog.addEventListener("close", () => { if (!dialog.open) dialog.replaceChildren(); });
+dialog.addEventListener("click", ({ target }) => { if (target.closest("a[href]")) dialog.close(); });
 
 /** The items of a list in a form. */
 export const words = (text) => text.split(/[\s,]+/).filter(Boolean);
@@ -22,11 +23,37 @@ function open(title, ...content) {
   dialog.querySelector("input, select, button").focus();
 }
 
-/** `actions`: [text, function, class] each, or a false value. Only admins see them. `more`: elements below the facts. */
+/**
+ * `facts`: a text or a list of links for each name. Empty ones are left out.
+ * `actions`: [text, function, class] each, or a false value. Only admins see them. `more`: elements below the facts.
+ */
 export function showDetails(title, facts, actions, ...more) {
   const list = element("dl", { className: "facts" });
-  setFacts(list, facts);
+  for (const [name, value] of Object.entries(facts)) {
+    const content = [value].flat().filter(Boolean);
+    if (content.length) list.append(element("dt", {}, name), element("dd", {}, ...content));
+  }
   open(title, list, ...more, buttons("Close", ...actions.filter((one) => one && session.mayChange).map((one) => button(...one))));
+}
+
+/** A table that neither sorts nor pages. `rows`: { cells, title } each. */
+export function plainTable(label, names, rows) {
+  const cell = (tag, properties, content) => element(tag, properties, element("span", {}, content));
+  const head = element("tr", {}, ...names.map((name) => cell("th", { scope: "col", className: "text" }, name)));
+  const lines = rows.map(({ cells, title }) => element("tr", { title }, ...cells.map((one) => cell("td", { className: "text name" }, one))));
+  const table = element("table", {}, element("thead", {}, head), element("tbody", {}, ...lines));
+  return element("div", { className: "scroll", tabIndex: 0, role: "region", "aria-label": label }, table);
+}
+
+/** A button for each option's `name`, unless there is only one option. It shows the first at once. */
+export function chooser(options, show) {
+  const choices = options.map((option) => button(option.name, () => choose(option)));
+  function choose(option) {
+    choices.forEach((choice, index) => { choice.ariaPressed = String(options[index] === option); });
+    show(option);
+  }
+  choose(options[0]);
+  return options.length > 1 ? element("div", { className: "choices" }, ...choices) : "";
 }
 
 /** A command or a secret, with a button that copies it. */
@@ -44,14 +71,8 @@ export function copyBox(text, buttonClass = "") {
 /** `forms`: the ways to write the secret, as { name, value, hint }. */
 function showSecret({ title, text, forms }, warning) {
   const shown = element("div");
-  const choices = forms.map((form) => button(form.name, () => choose(form)));
-  function choose(form) {
-    choices.forEach((choice, index) => { choice.ariaPressed = String(forms[index] === form); });
-    shown.replaceChildren(copyBox(form.value, "primary"), element("small", {}, form.hint ?? ""));
-  }
-  choose(forms[0]);
-  const chooser = forms.length > 1 ? element("div", { className: "choices" }, ...choices) : "";
-  open(title, element("p", {}, `${text} It is shown only once.`), chooser, shown, element("p", { className: "bad" }, warning), buttons("Close"));
+  const choices = chooser(forms, (form) => shown.replaceChildren(copyBox(form.value, "primary"), element("small", {}, form.hint ?? "")));
+  open(title, element("p", {}, `${text} It is shown only once.`), choices, shown, element("p", { className: "bad" }, warning), buttons("Close"));
   shown.querySelector("button").focus();
 }
 
@@ -79,7 +100,7 @@ function explain(error, isNew) {
 
 function labelled({ label, hint = "", choices, ...properties }) {
   const control = choices
-    ? element("select", properties, ...choices.map(([value, text]) => element("option", { value }, text)))
+    ? element("select", properties, ...choices.map(([value, text]) => element("option", { value, selected: value === properties.value }, text)))
     : element("input", { autocomplete: "off", spellcheck: false, ...properties });
   return element("label", {}, label, control, element("small", {}, hint));
 }
@@ -112,12 +133,15 @@ export function confirmChange({ title, verb, fields = [], effect, send, done, se
       if (secret) showSecret(secret(answer), warning);
       else if (warning) open(done, element("p", { className: "bad" }, warning), buttons("Close"));
       else dialog.close();
-      setText(document.getElementById("notice"), [done ?? "", ...effects(answer.report), ...openWays(answer.report)].join(" "));
+      setText(document.getElementById("notice"), [done, answer.result, ...effects(answer.report), ...openWays(answer.report)].filter(Boolean).join(" "));
     } catch (error) {
       setText(complaint, explain(error, isNew));
       const field = form.elements.namedItem(error.field?.split(/[.[]/)[0] ?? "");
       field?.setAttribute("aria-invalid", "true");
+      // A long form scrolls, so the reason goes to the field that gets the focus.
+      (field?.closest("label") ?? outlook).after(complaint);
       field?.focus();
+      complaint.scrollIntoView({ block: "nearest" });
     } finally {
       setSending(false);
       document.dispatchEvent(new Event("changed"));

@@ -1,10 +1,10 @@
 // The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, or without an agent from the server's
 // explanation. They are read only for the endpoints in sight.
 
-import { api, ask, nodeLabel, session } from "./client.js";
-import { confirmChange, words } from "./dialog.js";
+import { api, ask, nodeLabel } from "./client.js";
 import { drawHistory } from "./events.js";
 import { WEIGHTS } from "./health.js";
+import { addRule, changeRule, removeRule } from "./rules.js";
 import { Table, age, bytes, latency, listed, moment, number, percent, plural, rate, setFacts, setLink, setText, withMoments } from "./tables.js";
 import { currentView, linkTo } from "./views.js";
 
@@ -195,66 +195,9 @@ document.addEventListener("changed", () => {
   drawEndpoint();
 });
 
-/** `shown`: the rule whose lists the form starts with. It offers what the server can enforce, and what the rule already has. */
-function ruleFields(shown, tokenChoices) {
-  const { key, rule } = guarded;
-  const listField = (name, label, hint) => ({ name, label, hint, value: shown?.[name].join(", ") ?? "" });
-  const scopes = [["yes", "leave them out"], ["", "protect them too"]];
-  if (rule && !rule.without_tenant) scopes.reverse();
-  const kind = profile({ key }).kind || "http";
-  const offersLogin = session.server.has_login && kind.includes("http") || rule?.allow_email.length || rule?.allow_domain.length;
-  const offersToken = session.server.has_client_keys || rule?.require_token;
-  return [
-    listField("allow_ip", "Addresses", "Addresses or networks, such as 203.0.113.0/24."),
-    offersLogin && listField("allow_email", "People", "Email addresses. Visitors must log in."),
-    offersLogin && listField("allow_domain", "Email domains", "Anyone who logs in with an address there."),
-    offersToken && { name: "require_token", label: "Token", choices: tokenChoices },
-    session.server.has_tenants && !key.includes("/") && { name: "without_tenant", label: "Tenants' endpoints of this name", choices: scopes },
-  ].filter(Boolean);
-}
-
-/** `key` and `rule` are those that the form was opened for. */
-function ruleSettings(values, key, rule) {
-  const usualScope = rule ? rule.without_tenant : !key.includes("/");
-  return {
-    allow_ip: words(values.allow_ip), allow_email: words(values.allow_email ?? ""), allow_domain: words(values.allow_domain ?? ""),
-    require_token: Boolean(values.require_token), without_tenant: Boolean(values.without_tenant ?? usualScope),
-  };
-}
-
-$("protect").addEventListener("click", () => {
-  const { key } = guarded;
-  confirmChange({
-    title: `Protect ${key}`, verb: "Protect", done: `Protected ${key}.`, fields: ruleFields(null, [["", "not required"], ["yes", "required"]]),
-    effect: () => "All nodes refuse other visitors. The endpoint's other guards stay.",
-    send: (values) => api("POST", "rules", { match: key, ...ruleSettings(values, key) }),
-  });
-});
-
-$("change-rule").addEventListener("click", () => {
-  const { rule } = guarded;
-  const tokenChoices = [["", "not required"], ["yes", "required"]];
-  if (rule.require_token) tokenChoices.reverse();
-  confirmChange({
-    title: `Change the rule for ${rule.match}`, verb: "Save", done: `Changed the rule for ${rule.match}.`, fields: ruleFields(rule, tokenChoices),
-    effect: () => "The rule gets exactly these guards. Nobody else has access meanwhile.",
-    send(values) {
-      const settings = ruleSettings(values, rule.match, rule);
-      if (settings.allow_email.length || settings.allow_domain.length) settings.provider = rule.provider;
-      settings.affinity = rule.affinity;
-      return api("PUT", `rules/${encodeURIComponent(rule.match)}`, settings);
-    },
-  });
-});
-
-$("unprotect").addEventListener("click", () => {
-  const { match, summary } = guarded.rule;
-  confirmChange({
-    title: `Remove the rule for ${match}?`, verb: "Remove", done: `Removed the rule for ${match}.`, isDangerous: true,
-    effect: () => `This rule demands ${summary}. Other rules stay.`,
-    send: () => api("DELETE", `rules/${encodeURIComponent(match)}`),
-  });
-});
+$("protect").addEventListener("click", () => addRule(guarded.key, profile(guarded).kind));
+$("change-rule").addEventListener("click", () => changeRule(guarded.rule, profile(guarded).kind));
+$("unprotect").addEventListener("click", () => removeRule(guarded.rule));
 
 /** The name, with the endpoint's state, its access and the buttons that fit. */
 function drawHeading(key, row) {
@@ -262,6 +205,7 @@ function drawHeading(key, row) {
   const access = row ? accessText(row) ?? "" : serverAccessOf(explanation?.ways ?? []);
   const isProtected = access.startsWith("protected");
   setText($("endpoint-title"), key);
+  setLink($("endpoint-visits"), linkTo("visits", { subject: key }));
   $("endpoint-state").className = `badge ${row?.mark ?? ""}`;
   setText($("endpoint-state").firstChild, !row ? "no node lists this endpoint" : stateWithAge(row));
   $("endpoint-access").className = `pill ${isProtected ? "good" : ""}`;

@@ -13,6 +13,7 @@ const VERBS = {
   add: "added", apply: "applied", backup: "backed up", change: "changed", close: "closed", create: "created", forget: "forgotten",
   invite: "invited", key: "key issued", put: "saved", reload: "reloaded", remove: "removed", renew: "renewed", replace: "replaced",
   revoke: "revoked", share: "shared", token: "token issued", join: "admitted", drain: "drain set",
+  name: "named", unname: "alias removed", update: "update ordered", revert: "revert ordered",
   upgrade: "upgrade requested", "upgrade-refused": "upgrade refused",
 };
 
@@ -53,11 +54,16 @@ function unwatchedRow({ start, end }) {
 /** A node's text, with the host name after each ID in "node A" or "nodes A, B". */
 const withHosts = (text) => text.replace(/(?<=\bnode |\bnodes (?:[^\s,]+, )*)[^\s,;:]+(?![^\s,;:]| \()/g, nodeLabel);
 
+/** An agent may give its endpoint any name, so an alias never stands alone. */
+export const subjectLabel = (row) => row.alias ? `${row.subject} (${row.alias})` : row.subject;
+
+export const eventDetail = (row) => row.event === "changed" ? sentence(row) : withHosts(withMoments(row.detail));
+
 // An ID is hexadecimal, and starts with the time.
 const time = { name: "Time", value: (row) => parseInt(row.id.slice(0, 12), 16), text: (row) => moment(row.time), isRanked: true };
-const subject = { name: "Subject", text: (row) => isOfEndpoint(row) ? row.subject : nodeLabel(row.subject), kind: () => "name long", link: (row) => isOfEndpoint(row) && linkTo("endpoint", { name: row.subject }) };
+const subject = { name: "Subject", text: (row) => isOfEndpoint(row) || row.alias ? subjectLabel(row) : nodeLabel(row.subject), kind: () => "name long", link: (row) => isOfEndpoint(row) && linkTo("endpoint", { name: row.subject }) };
 const event = { name: "Event", text: (row) => row.event, kind: (row) => `badge ${MARKS[row.event] ?? ""}` };
-const detail = { name: "Detail", text: (row) => row.event === "changed" ? sentence(row) : withHosts(withMoments(row.detail)), kind: () => "cause wide", title: (row) => row.cause };
+const detail = { name: "Detail", text: eventDetail, kind: () => "cause wide", title: (row) => row.cause };
 
 export const eventTables = {
   events: new ApiTable($("events"), "events", "Outages, problems and changes", [time, subject, event, detail], "Nothing has happened yet."),

@@ -1,10 +1,11 @@
 // Users and tenants: their lists, and the changes that an admin can make.
 
 import { api, session } from "./client.js";
-import { confirmChange, showDetails, words } from "./dialog.js";
+import { confirmChange, plainTable, showDetails, words } from "./dialog.js";
 import { troubledEndpoints } from "./endpoints.js";
 import { ApiTable, ago, day, element, listed, plural, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
+import { historyLinks } from "./visits.js";
 
 const $ = (id) => document.getElementById(id);
 const pathOf = (list, { name }) => `${list}/${encodeURIComponent(name)}`;
@@ -63,13 +64,16 @@ const limitSettings = (values) => Object.fromEntries(VISITOR_LIMITS.map(([name])
 
 const userFields = (user) => [
   noteField(user),
+  { name: "email", label: "Email", value: user.email ?? "", inputMode: "email", hint: "A browser that logs in with this address counts as the user." },
   { name: "hosts", label: "Hosts", value: user.hosts?.join(", ") ?? "", hint: "Own hosts, such as shop.example.com or *.example.com." },
   { name: "ports", label: "Ports", value: user.ports?.join(", ") ?? "", hint: "Public TCP and UDP ports: numbers, ranges, or any." },
-  { name: "reach", label: "Reach", value: user.reach?.join(", ") ?? "", hint: "Others' private endpoints, such as ada-db or pump-*." },
+  { name: "reach", label: "Reach", value: user.reach?.join(", ") ?? "", hint: "Others' private endpoints, such as ada-db or pump-*. For a tenant's, acme/*; for every tenant's, */box-*." },
   { name: "max_endpoints", label: "Endpoints at once", type: "number", min: 1, required: true, value: user.max_endpoints ?? 10 },
 ];
-const userSettings = ({ note, hosts, ports, reach, max_endpoints }) =>
-  ({ note, hosts: words(hosts), ports: words(ports), reach: words(reach), max_endpoints: Number(max_endpoints) });
+function userSettings(user, { note, email, hosts, ports, reach, max_endpoints }) {
+  const settings = { note, hosts: words(hosts), ports: words(ports), reach: words(reach), max_endpoints: Number(max_endpoints) };
+  return email.trim() === (user.email ?? "") ? settings : { ...settings, email: email.trim() };
+}
 const inviteOf = (name, invite) => ({
   title: `Invite for ${name}`,
   text: `Send this to ${name} privately.`,
@@ -87,7 +91,7 @@ export function inviteUser() {
     title: "Invite a user", verb: "Invite", isNew: true,
     fields: [{ name: "name", label: "Name", required: true, pattern: "[a-z0-9]{1,32}", hint: "Lower-case letters and digits." }, ...userFields({}), LIFETIME],
     effect: ({ name }) => `The user can serve the endpoints ${name || "NAME"} and ${name || "NAME"}-*.`,
-    send: (values) => create("users", values, { ...userSettings(values), expires_in: Number(values.expires_in) }),
+    send: (values) => create("users", values, { ...userSettings({}, values), expires_in: Number(values.expires_in) }),
     secret: (user) => inviteOf(user.name, user.invite),
   });
 }
@@ -98,9 +102,10 @@ function changeUser(user) {
     effect(values) {
       const losses = [["hosts", "tunnels that need the host"], ["ports", "tunnels that need the port"], ["reach", "connections to"]]
         .flatMap(([name, what]) => removed(user, values, name).map((one) => `${what} ${one}`));
+      if (user.email && values.email.trim().toLowerCase() !== user.email) losses.push(`connections as ${user.email}`);
       return `${losses.length ? `This closes the user's ${listed(losses, 8)}. ` : ""}The user needs no new invite.`;
     },
-    send: (values) => update("PATCH", "users", user, { ...userSettings(values), ...limitSettings(values) }),
+    send: (values) => update("PATCH", "users", user, { ...userSettings(user, values), ...limitSettings(values) }),
   });
 }
 
@@ -117,10 +122,11 @@ const lastSeen = (user) => user.online.length ? "now" : ago(user.last_seen);
 function showUser(user) {
   const closing = user.online.length ? `${plural(user.online.length, "endpoint")} (${listed(user.online, 10)})` : "";
   showDetails(user.name, {
-    "State": userState.value(user), "Problem": userState.title(user), "Note": user.note, "Online": listed(user.online, 50), "May serve": user.endpoints.join(", "),
+    "State": userState.value(user), "Problem": userState.title(user), "Note": user.note, "Email": user.email,
+    "Online": listed(user.online, 50), "May serve": user.endpoints.join(", "),
     "Hosts": user.hosts.join(", "), "Ports": user.ports.join(", "), "Reach": user.reach.join(", "), "Last seen": lastSeen(user),
     ...Object.fromEntries(VISITOR_LIMITS.map(([name, label]) => [label, user[name] && `at most ${user[name]}`])),
-    "Invited": day(user.created), "Expires": day(user.expires) || "never",
+    "Invited": day(user.created), "Expires": day(user.expires) || "never", "History": historyLinks(user.name),
   }, [["Change", () => changeUser(user)], ["New invite", () => inviteAgain(user)], ...endings("users", user, closing, ["Revoke", "Revoked"])]);
 }
 
@@ -131,6 +137,7 @@ export function userTable() {
     userState,
     { name: "Online", value: (row) => listed(row.online, 2), kind: () => "name wide", link: (row) => row.online.length && linkTo("endpoints", { search: row.name }) },
     { name: "Hosts and ports", value: (row) => listed([...row.hosts, ...row.ports], 2), kind: () => "name minor" },
+    { name: "Email", value: (row) => row.email, kind: () => "name long minor" },
     { name: "Reach", value: (row) => listed(row.reach, 2), kind: () => "name minor" },
     { name: "Last seen", value: lastSeen, kind: () => "minor" },
     { name: "Expires", value: (row) => day(row.expires) || "never", kind: () => "minor" },
@@ -196,18 +203,16 @@ function tokenRow(token) {
   const revoke = element("button", { type: "button", className: "bad", title: `Revoke ${token.jti}`, onclick: () => revokeToken(token) }, "Revoke");
   const cells = [token.jti, token.role, holderOf(token), day(token.expires) || "never", token.state.replace("_", " "), mayRevoke ? revoke : ""];
   const title = `Made on ${day(token.created)} by ${token.author}${token.endpoints ? `, for ${token.endpoints.join(", ")}` : ""}`;
-  return element("tr", { title }, ...cells.map((cell) => element("td", { className: "text name" }, element("span", {}, cell))));
+  return { cells, title };
 }
 
 /** The dialog waits for it, so that no button moves under the pointer. */
 async function tokenList(tenant) {
   const list = element("div", { id: "tokens" });
-  const head = element("tr", {}, ...["Token", "Role", "Holder", "Expires", "State", "Action"].map((name) =>
-    element("th", { scope: "col", className: "text" }, element("span", {}, name))));
   await api("GET", `${pathOf("tenants", tenant)}/tokens?limit=1000`).then(({ items }) => {
-    const table = element("table", {}, element("thead", {}, head), element("tbody", {}, ...items.map(tokenRow)));
+    const names = ["Token", "Role", "Holder", "Expires", "State", "Action"];
     list.append(
-      items.length ? element("div", { className: "scroll", tabIndex: 0, role: "region", "aria-label": "Tokens" }, table) : element("p", {}, "No tokens are listed."),
+      items.length ? plainTable("Tokens", names, items.map(tokenRow)) : element("p", {}, "No tokens are listed."),
       element("small", {}, "The list omits self-signed tokens, and tokens made while it was full."));
   }, (error) => list.append(`Can't read the tokens: ${error.reason}.`));
   return list;
@@ -218,6 +223,7 @@ async function showTenant(tenant) {
   showDetails(tenant.name, {
     "State": tenantState.value(tenant), "Problem": tenantState.title(tenant), "Note": tenant.note, "Online": closing, "Domains": tenant.domains.join(", "),
     "Added": tenant.read_only ? "by a file; change it there, or adopt it with piko tenants put" : day(tenant.created),
+    "History": historyLinks(tenant.name),
   }, tenant.read_only ? [] : [
     ["Change", () => changeTenant(tenant)], ["New token", () => makeToken(tenant)], ...endings("tenants", tenant, closing, ["Remove", "Removed"]),
   ], await tokenList(tenant));

@@ -1,7 +1,7 @@
 // What the page draws with: figures as text, tables that are sorted and searched, charts. All text that came from elsewhere is
 // written as text (textContent), never as HTML.
 
-import { api, nodeLabel } from "./client.js";
+import { api, nodeLabel, session } from "./client.js";
 import { currentView, linkTo } from "./views.js";
 
 /** An element with properties and children. */
@@ -234,9 +234,9 @@ export class Table {
 
 /** A list of /api/v1. The server searches and pages it. At most one request is open, and a slow list is refreshed less often. */
 export class ApiTable extends Table {
-  constructor(section, path, caption, columns, empty) {
+  constructor(section, path, caption, columns, empty, { fixedQuery = {}, needsAdmin = false } = {}) {
     super(section, caption, columns, { sortBy: null, empty });
-    Object.assign(this, { path, cursors: [null], due: 0 });
+    Object.assign(this, { path, fixedQuery, needsAdmin, cursors: [null], due: 0 });
     this.drawPage([], 0, false, "Loading…");
     document.addEventListener("changed", () => this.draw());
   }
@@ -251,9 +251,10 @@ export class ApiTable extends Table {
   async draw() {
     this.isOutdated = this.isAsking;
     if (this.view.closest("[hidden]") || this.isAsking) return;
+    if (this.needsAdmin && !session.mayChange) return this.drawPage([], 0, false, "This list needs an admin key.");
     this.isAsking = true;
     const [start, after] = [performance.now(), this.cursors[this.page]];
-    const query = new URLSearchParams({ ...this.query, limit: this.pageSize, ...after && { after } });
+    const query = new URLSearchParams({ ...this.query, ...this.fixedQuery, limit: this.pageSize, ...after && { after } });
     const { items = [], total, next, missing_nodes: missing = [], error } = await api("GET", `${this.path}?${query}`).catch((error) => ({ error }));
     this.isAsking = false;
     this.due = start + Math.min(30_000, (performance.now() - start) * 30);

@@ -9,7 +9,7 @@ import PikoMemory
 
 /// A file of the page.
 enum AdminPage: Int32, CaseIterable {
-    case index, app, lists, health, tables, client, views, dialog, endpoints, people, events, start, style, icon
+    case index, app, lists, health, tables, client, views, dialog, endpoints, people, events, start, rules, devices, visits, style, icon
 
     /// Where the page is; what comes to `folder` without its slash is sent there.
     static let folder = "/ui/"
@@ -17,9 +17,9 @@ enum AdminPage: Int32, CaseIterable {
     private var name: String {
         switch self {
         case .index: ""
-        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events, .start: "\(self).js"
         case .style: "style.css"
         case .icon: "icon.svg"
+        default: "\(self).js"
         }
     }
 
@@ -37,6 +37,9 @@ enum AdminPage: Int32, CaseIterable {
         case .people: CASSETS_PEOPLE_JS
         case .events: CASSETS_EVENTS_JS
         case .start: CASSETS_START_JS
+        case .rules: CASSETS_RULES_JS
+        case .devices: CASSETS_DEVICES_JS
+        case .visits: CASSETS_VISITS_JS
         case .style: CASSETS_STYLE_CSS
         case .icon: CASSETS_ICON_SVG
         }
@@ -51,9 +54,9 @@ enum AdminPage: Int32, CaseIterable {
     var contentType: StaticString {
         switch self {
         case .index: "text/html; charset=utf-8"
-        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events, .start: "text/javascript; charset=utf-8"
         case .style: "text/css; charset=utf-8"
         case .icon: "image/svg+xml"
+        default: "text/javascript; charset=utf-8"
         }
     }
 

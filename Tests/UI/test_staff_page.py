@@ -1,0 +1,250 @@
+"""The page's views for staff: rules, users' email and reach, devices' aliases and updates, visits and authors."""
+# ruff: noqa: F811
+
+import json
+
+import pytest
+from forms import assert_fits, expect, fill, press, take_secret
+from selenium.webdriver.common.by import By
+
+from peer.http1 import wait_until
+from support.api import admin_of
+from support.domain import DEADLINE, succeeds
+from support.events import call, gateway  # noqa: F401
+from support.ports import free_port
+from support.tokens import bearer
+
+HOLDER = "<img/src=x>"
+
+
+@pytest.fixture
+def node(gateway, browser):
+    """A node with a login, a fleet and the private tenant acme. The browser has opened dave's link."""
+    for name in ("login", "fleet"):
+        (gateway.folder / f"{name}.key").write_text(succeeds("token", "key"))
+    provider = {"id": "staff", "issuer": f"https://127.0.0.1:{free_port()}", "client_id": "a", "client_secret": "b"}
+    login = {"host": "login.localhost", "key_files": [f"{gateway.folder}/login.key"], "providers": [provider]}
+    config = gateway.folder / "server.yaml"
+    config.write_text(json.dumps({"login": login, "fleet": {"key_file": [f"{gateway.folder}/fleet.key"]}}))
+    one = gateway.add("--config.path", config)
+    call(one, "PUT", "tenants/acme", {"domains": ["acme.localhost"]})
+    link = succeeds("server", "page", *one.control, environment={"SUDO_USER": "dave"})
+    browser.get(link.strip().replace("localhost", "127.0.0.1"))
+    browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "body.admin"), "the right to change")
+    yield one
+    browser.get("about:blank")
+
+
+def start_device(gateway, node, state="device"):
+    """Returns the agent and its name."""
+    (gateway.folder / "enrolment").write_text(succeeds("tenants", "token", "acme", "--fleet", "box", *node.control))
+    identity = ["--connect.tenant-id", "acme", "--enrol.token-file", gateway.folder / "enrolment", "--state-dir", gateway.folder / state]
+    agent = gateway.program("agent", "http", "{device}-web", gateway.service.port, *node.agent_flags(), *identity, "--label", "site=berlin")
+    return agent, agent.wait_log("^connected")["endpoint-id"].removesuffix("-web")
+
+
+def sees(browser, selector, text):
+    browser.wait(lambda: text in browser.text(selector), lambda: (text, browser.text(selector)))
+
+
+def is_refused_at(browser, field):
+    browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, f"[name={field}][aria-invalid]"), lambda: browser.text("dialog"))
+
+
+def follow(browser, place, text):
+    browser.find_element(By.CSS_SELECTOR, place).find_element(By.LINK_TEXT, text).click()
+
+
+def test_a_rule_takes_every_key_and_keeps_those_that_the_form_lacks(gateway, node, browser):
+    def rule():
+        return next(one for one in call(node, "GET", "rules")["items"] if one["match"] == "acme/web")
+
+    def save(summary):
+        press(browser, "Save")
+        browser.wait(lambda: not browser.find_elements(By.CSS_SELECTOR, "dialog form"), lambda: browser.text("dialog"))
+        sees(browser, "#endpoint-facts", summary)
+
+    gateway.connect(node)
+    browser.expected = ["status of 400"]
+    browser.show("endpoint?name=acme/web")
+    press(browser, "Add rule")
+    fill(browser, timeout="soon", max_body_bytes="1000", max_request_rate="50")
+    assert "no guard" in browser.text("dialog")
+    browser.find_element(By.NAME, "token").send_keys("a token")
+    sees(browser, "dialog", "can log in with a browser")
+    press(browser, "Add rule")
+    is_refused_at(browser, "timeout")
+    assert_fits(browser, "rule")
+    fill(browser, timeout="10m")
+    press(browser, "Add rule")
+    sees(browser, "#endpoint-facts", "a token or a user's login")
+    wanted = {"token_or_user": True, "require_token": False, "timeout": "10m0s", "max_body_bytes": 1000, "max_request_rate": 50}
+    assert rule().items() >= wanted.items()
+    assert_fits(browser, "endpoint-with-rule")
+
+    more = {"affinity": "address", "allow_group": ["Field service"], "public_paths": ["/a,b"], "provider": "staff"}
+    call(node, "POST", "rules", {"match": "acme/web", **more})
+    sees(browser, "#endpoint-facts", "affinity: address")
+    before = rule()
+    press(browser, "Change rule")
+    fill(browser, max_request_rate="60")
+    save("max_request_rate: 60")
+    assert rule() == {**before, "max_request_rate": 60, "summary": rule()["summary"]}
+
+    press(browser, "Change rule")
+    fill(browser, allow_group="Field service, cn=staff,ou=groups")
+    save("cn=staff")
+    assert rule()["allow_group"] == ["Field service", "cn=staff,ou=groups"]
+
+    press(browser, "Change rule")
+    fill(browser, allow_group="", public_paths="", timeout="", max_body_bytes="", max_request_rate="70")
+    browser.find_element(By.NAME, "token").send_keys("required")
+    save("max_request_rate: 70")
+    assert rule().items() >= {"require_token": True, "token_or_user": False, "affinity": "address", "allow_group": []}.items()
+    assert not rule().keys() & {"timeout", "max_body_bytes", "provider"}
+
+
+def test_a_user_gets_an_email_and_reaches_a_tenant(gateway, node, browser):
+    gateway.connect(node)
+    browser.expected = ["status of 400"]
+    browser.show("people")
+    press(browser, "Invite")
+    fill(browser, name="ada", email="ada", reach="acme/*")
+    press(browser, "Invite")
+    is_refused_at(browser, "email")
+    fill(browser, email="Ada@example.com", reach="nobody/*")
+    press(browser, "Invite")
+    is_refused_at(browser, "reach")
+    assert_fits(browser, "invite-staff")
+    fill(browser, reach="acme/*")
+    press(browser, "Invite")
+    token = take_secret(browser).split()[4].split("~")[1]
+    expect(browser, "people", "Email", "ada@example.com")
+    wait_until(lambda: node.get("web.acme", headers=bearer(token)).status == 200, DEADLINE)
+    assert_fits(browser, "staff")
+
+    press(browser, "ada")
+    assert_fits(browser, "staff-member")
+    follow(browser, "dialog", "Connected now")
+    browser.wait(lambda: node.get("web.acme", headers=bearer(token)) and "user ada" in browser.text("#connected tbody"), "her visit")
+    assert not browser.find_elements(By.CSS_SELECTOR, "dialog[open]")
+
+    browser.show("people")
+    press(browser, "ada", "Change")
+    fill(browser, note="Support")
+    press(browser, "Save")
+    expect(browser, "people", "Note", "Support")
+    expect(browser, "people", "Email", "ada@example.com")
+    press(browser, "ada", "Change")
+    fill(browser, email=" ", reach="*/box-*")
+    assert "connections to acme/*, connections as ada@example.com" in browser.text("dialog")
+    press(browser, "Save")
+    expect(browser, "people", "Email", "")
+    wait_until(lambda: node.get("web.acme", headers=bearer(token)).status == 401, DEADLINE)
+
+    succeeds("users", "change", "ada", "--note", "Sales", *node.control, environment={"SUDO_USER": "carol"})
+    browser.show("events?subject=ada")
+    sees(browser, "#events tbody", "user changed by carol, with note Sales")
+    assert "dave" in browser.rows("events")[1]["Detail"]
+    assert_fits(browser, "authors")
+
+
+def test_a_device_has_an_alias_links_and_a_history(gateway, node, browser):
+    _, name = start_device(gateway, node)
+    start_device(gateway, node, "other")
+    token = call(node, "POST", "tenants/acme/tokens", {"role": "client", "sub": HOLDER})["token"]
+    wait_until(lambda: node.get(f"{name}-web.acme", headers=bearer(token)).status == 200, DEADLINE)
+    browser.expected = ["status of 400"]
+    expect(browser, "devices", "Alias", "", "")
+    press(browser, f"acme/{name}", "Set alias")
+    fill(browser, alias="<b>Berlin</b>")
+    press(browser, "Save")
+    is_refused_at(browser, "alias")
+    assert not browser.find_elements(By.CSS_SELECTOR, "dialog b")
+    assert_fits(browser, "alias")
+    fill(browser, alias="berlin-1")
+    press(browser, "Save")
+    sees(browser, "#devices tbody", "berlin-1")
+    assert_fits(browser, "devices")
+    browser.find_element(By.ID, "device-search").send_keys("berlin-1")
+    expect(browser, "devices", "Alias", "berlin-1")
+
+    press(browser, f"acme/{name}")
+    assert browser.text("#dialog-title") == f"acme/{name} (berlin-1)"
+    sees(browser, "#device-history", "device named by")
+    assert "online" in browser.text("#device-history")
+    assert_fits(browser, "device")
+    press(browser, "Latest visits")
+    sees(browser, "#device-history", f"token {HOLDER}")
+    assert not browser.find_elements(By.CSS_SELECTOR, "dialog img")
+    assert_fits(browser, "device-visits")
+    follow(browser, "dialog", f"{name}-web")
+    sees(browser, "#endpoint-title", f"acme/{name}-web")
+    follow(browser, "#history", "Visits")
+    expect(browser, "visits", "Endpoint", f"acme/{name}-web (acme/berlin-1-web)")
+    browser.show("events?subject=acme/berlin-1")
+    sees(browser, "#events tbody", f"acme/{name}-web (acme/berlin-1-web)")
+    assert_fits(browser, "device-events")
+
+    browser.show("devices")
+    press(browser, f"acme/{name}", "Set alias")
+    fill(browser, alias=" ")
+    assert "removes the alias berlin-1" in browser.text("dialog")
+    press(browser, "Save")
+    expect(browser, "devices", "Alias", "", "")
+
+
+def test_a_device_shows_its_version_and_update(gateway, node, browser):
+    """The device has kept an update, but it has lost the key file."""
+    agent, name = start_device(gateway, node)
+    expect(browser, "devices", "Update", "")
+    assert agent.stop() == 0
+    text = f"piko-agent-update 1799170000 https://updates.localhost/\n{'0' * 64}  piko-agent-9.0.0-linux-amd64\n"
+    (gateway.folder / "device/update").mkdir()
+    (gateway.folder / "device/update/kept").write_text(f"{'0' * 128}\n{text}")
+    start_device(gateway, node)
+    expect(browser, "devices", "Update", "not running")
+    version = call(node, "GET", "access")["version"]
+    assert version in browser.rows("devices")[0]["Version"]
+    assert_fits(browser, "updates")
+    press(browser, f"acme/{name}")
+    assert f"Installed{version}Kept9.0.0, serial 1799170000" in browser.text("dialog .facts")
+    assert_fits(browser, "update")
+
+
+def test_visits_are_listed_filtered_and_only_for_admins(gateway, node, browser):
+    _, name = start_device(gateway, node)
+    succeeds("fleet", "name", name, "berlin-1", "--tenant-id", "acme", *node.control)
+    expect(browser, "visits", "Visitor")
+    tokens = [call(node, "POST", "tenants/acme/tokens", {"role": "client", "sub": sub})["token"] for sub in (HOLDER, "nightshift")]
+
+    def visit(token):
+        return node.get(f"{name}-web.acme", headers=bearer(token)).status == 200
+
+    def connected():
+        return sorted(row["Visitor"] for row in browser.rows("connected"))
+
+    browser.wait(lambda: all(map(visit, tokens)) and connected() == [f"token {HOLDER}", "token nightshift"], connected)
+    assert not browser.find_elements(By.CSS_SELECTOR, "main img")
+    assert_fits(browser, "connected")
+    follow(browser, "#connected", f"token {HOLDER}")
+    expect(browser, "visits", "Visitor", f"token {HOLDER}")
+
+    # The first visit ends after a minute without use, and the second goes on.
+    browser.show("visits")
+    wait_until(lambda: visit(tokens[1]) and "disconnected" in browser.text("#visits tbody"), 60 + DEADLINE, "the visit's end", 1, 1)
+    (end,) = (row for row in browser.rows("visits") if row["Event"] == "disconnected")
+    assert (end["Visitor"], end["From"]) == (f"token {HOLDER}", "127.0.0.1") and end["Duration"].endswith(" s")
+    assert_fits(browser, "visits")
+    browser.find_element(By.ID, "visits-search").send_keys("nightshift")
+    expect(browser, "visits", "Visitor", "token nightshift")
+    browser.wait(lambda: visit(tokens[1]) and connected() == ["token nightshift"], connected)
+
+    browser.get("about:blank")
+    browser.get(f"{admin_of(node).url}/ui/#/visits")
+    sees(browser, "#visits tbody", "needs an admin key")
+    assert_fits(browser, "visits-without-key")
+    browser.show("devices")
+    press(browser, f"acme/{name}")
+    sees(browser, "#device-history", "online")
+    assert "visits" not in browser.text("dialog").lower() and browser.text("dialog .buttons") == "Close"
