@@ -63,7 +63,7 @@ package struct RuleSettings: RequestDocument {
         let hasValue = bodyBytesMax != nil || requestRateMax != nil || timeout != nil || affinity != nil
         fields.require(
             requiresToken == true || acceptsUsers == true || hasList || hasValue, field: "match",
-            "has no guard; give allow_ip, require_token, token_or_user, allow_email, allow_domain, allow_group, a limit, timeout or affinity")
+            "has no guard; give one, such as allow_ip, require_token or allow_email, or a limit, timeout or affinity")
     }
 }
 

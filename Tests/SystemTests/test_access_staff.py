@@ -132,7 +132,7 @@ def test_wrong_tenants_addresses_and_patterns_change_nothing(vendor):
     cases += [("email", "ADA@example.com", 409, "ada has the address")]
     for field, value, status, words in cases:
         for method, path in ("PATCH", "users/bob"), ("POST", "users/new/invites"):
-            answer = vendor.first.ask(command="api", method=method, target=f"/api/v1/{path}", body={field: value, "note": "changed"})
+            answer = vendor.attempt(method, path, {field: value, "note": "changed"})
             assert (answer["status"], answer["body"]["field"]) == (status, field) and words in answer["body"]["error"], (value, answer)
     assert vendor.call("GET", "users")["items"] == before
 

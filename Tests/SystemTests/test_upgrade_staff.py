@@ -34,16 +34,12 @@ def switch(vendor, node, programs):
     return vendor.run("server", "upgrade", "--binary", programs / "piko")
 
 
-def attempt(vendor, method, path, body):
-    return vendor.first.ask(command="api", method=method, target=f"/api/v1/{path}", body=body)
-
-
 def upgrade_all(vendor):
     """Returns once the last node knows that all have been upgraded."""
     for node in vendor.nodes:
         if build_of(node.server) != BIN.resolve():
             assert switch(vendor, node, BIN).returncode == 0
-    wait_until(lambda: attempt(vendor, "POST", "rules/dry-run", {"match": "a", "timeout": "1m"})["status"] == 200, DEADLINE)
+    wait_until(lambda: vendor.attempt("POST", "rules/dry-run", {"match": "a", "timeout": "1m"})["status"] == 200, DEADLINE)
 
 
 def test_they_are_refused_in_a_mixed_cluster_and_block_a_rollback(vendor):
@@ -52,16 +48,16 @@ def test_they_are_refused_in_a_mixed_cluster_and_block_a_rollback(vendor):
     changes += [("PATCH", "users/ada", fields) for fields in ({"reach": ["acme/*"]}, {"reach": ["*/web"]}, {"email": "ada@example.com"})]
     changes += [("PATCH", "tenants/acme", {"endpoints": OR_USER})]
     for change in changes:
-        answer = attempt(vendor, *change)
+        answer = vendor.attempt(*change)
         assert answer["status"] == 409 and "upgrade it first" in answer["body"]["error"], (change, answer)
     done = vendor.apply({"endpoints": OR_USER})
     assert done.returncode == 1 and "upgrade it first" in done.stdout + done.stderr
     vendor.call("PATCH", "users/ada", {"reach": ["bob-db"], "email": ""})
     vendor.succeeds("rules", "add", "other", "--require-token", "--affinity", "cookie")
 
-    def assert_blocked():
+    def assert_blocked(reason="keep this version installed"):
         done = switch(vendor, vendor.first, built(PREVIOUS))
-        assert done.returncode == 1 and "keep this version installed" in done.stdout + done.stderr, done
+        assert done.returncode == 1 and reason in done.stdout + done.stderr, done
 
     upgrade_all(vendor)
     for method, path, body in changes:
@@ -72,7 +68,7 @@ def test_they_are_refused_in_a_mixed_cluster_and_block_a_rollback(vendor):
         else:
             vendor.call(method, path, {key: "" if key == "email" else [] for key in body})
     assert vendor.apply({"endpoints": OR_USER}).returncode == 0
-    assert_blocked()
+    assert_blocked("the rule with match=web")
     assert vendor.apply({"endpoints": []}).returncode == 0
     done = switch(vendor, vendor.first, built(PREVIOUS))
     assert done.returncode == 0, done

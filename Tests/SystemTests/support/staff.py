@@ -9,7 +9,6 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import Connection, wait_until
 from support.domain import DEADLINE, piko, succeeds
-from support.events import call
 from support.logins import KEY, WEBSOCKET, Browser, Provider, entry
 from support.rules import RAW
 from support.tokens import bearer
@@ -82,7 +81,13 @@ class Vendor:
         return self.run("server", "apply", file, "--yes")
 
     def call(self, method, path, body=None):
-        return call(self.first, method, path, body)
+        """A busy node may confirm a change late, which gives 202."""
+        answer = self.attempt(method, path, body)
+        assert answer["status"] in (200, 201, 202), answer
+        return answer["body"]
+
+    def attempt(self, method, path, body=None):
+        return self.first.ask(command="api", method=method, target=f"/api/v1/{path}", body=body)
 
     def customer(self, name, **settings):
         """Returns the header of a token for its clients."""
