@@ -88,7 +88,7 @@ struct RuleOperations: OperationSource {
         let after = map(before.map, replacing: key, with: added)
 
         var answer = RuleDocument(added.rule, in: added.list)
-        let result = RuleResult(of: added.rule, in: after, before)
+        let result = RuleResult(of: added, in: after, before)
         answer.result = result.sentence
         answer.receipt.isChanged = former.map(\.storedText) != [added.storedText]
         if before.endpoints.isEmpty { answer.receipt.warn("no connected endpoint matches \"\(added.rule.match)\"; check its spelling") }

@@ -12,12 +12,17 @@ struct RuleResult {
 
     private static let examplesMax = 16
 
-    /// `map`: with the rule. An exact name needs no agent.
-    init(of rule: EndpointRule, in map: AccessMap, _ before: AccessReporter.Baseline) {
+    /// `map`: with the rule. Endpoints without a tenant come first. An exact name needs no agent.
+    init(of added: AddedRule, in map: AccessMap, _ before: AccessReporter.Baseline) {
+        let rule = added.rule
         self.rule = rule
         self.map = map
-        let isOfflineName = before.endpoints.isEmpty && !rule.match.contains("*")
-        let examples = isOfflineName ? [rule.match] : before.endpoints.prefix(Self.examplesMax).sorted()
+        func firstFew(ofTenants: Bool) -> [String] {
+            before.endpoints.filter { $0.utf8.contains(UInt8(ascii: "/")) == ofTenants }.prefix(Self.examplesMax).sorted()
+        }
+        let connected = firstFew(ofTenants: false) + (added.options.contains(.withoutTenant) ? [] : firstFew(ofTenants: true))
+        let isOfflineName = connected.isEmpty && !rule.match.contains("*")
+        let examples = isOfflineName ? [rule.match] : connected
         ways = examples.compactMap { name in
             var facts = map.facts(of: name, before.offers)
             if isOfflineName { facts.kind = nil }
