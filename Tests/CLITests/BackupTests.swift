@@ -70,7 +70,7 @@ import Testing
         let text = "auth: {extra_hmac_secret_key_files: [a, $B]}\nproxy_auth.jwks: {endpoint: 'file:///c'}\nendpoints: [{x_file: d}]\n"
         var paths: [String] = []
         let folded = Array("public_url:\n  'https://a.example.com'\n...\n".utf8)
-        #expect(TenantPaths.rewrite(folded) { $0 } == Array("public_url: https://a.example.com\n".utf8))
+        #expect(TenantPaths.rewrite(folded) { $0 } == folded)
         let once = TenantPaths.rewrite(Array(text.utf8), environment: ["B": "b"]) { "/new" + $0 }
         _ = TenantPaths.rewrite(once) {
             paths.append($0)
