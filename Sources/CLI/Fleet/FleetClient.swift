@@ -123,7 +123,7 @@ final class FleetClient {
     }
 
     private func askSocket(_ question: FleetRequest) throws(CommandFailure) -> JSONValue {
-        let request = question.json.updating([JSONMember("command", .string("devices"))])
+        let request = question.json.updating([JSONMember("command", .string("devices"))] + ControlCommand.author)
         func parse(_ bytes: [UInt8]) throws(CommandFailure) -> JSONValue {
             guard let value = try? JSONValue.parse(bytes.span, bytesMax: Questioner.answerBytesMax) else {
                 throw CommandFailure("the answer is not JSON; is this a server's control socket?")

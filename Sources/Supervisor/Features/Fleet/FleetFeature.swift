@@ -115,8 +115,10 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private func command(_ call: Call<FleetRequest, FleetAnswer>) {
         func send(_ body: [UInt8]) { call.reply(FleetAnswer(body: body)) }
         if call.input.listsNodes == true { return send(nodes.json.documentBytes) }
-        guard let node = call.input.node, node != "local" else { return answer(call.input) { send($0.body) } }
-        question.ask(call.input.json, of: [node]) { answers, failures in
+        var request = call.input
+        request.order = request.order?.updating(fields: ["author": .text(call.caller.author)])
+        guard let node = request.node, node != "local" else { return answer(request) { send($0.body) } }
+        question.ask(request.json, of: [node]) { answers, failures in
             send(answers[node] ?? Report.failure(502, failures[node] ?? "").body)
         }
     }
@@ -133,7 +135,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private func answer(_ request: FleetRequest, _ reply: @escaping (Report) -> Void) {
         guard let json = request.order else { return reply(inventory.report(page: Substring(request.page ?? ""))) }
         var order = FleetOrder(json: json)
-        order?.author = AuditLog.controlSocket
+        order?.author = json["author"]?.string ?? AuditLog.controlSocket
         carryOut(order, reply)
     }
 
