@@ -55,8 +55,8 @@ def test_commands_cover_both_nodes(cluster, device):
         done = piko("server", *words, *url(first))
         assert not done.stderr and "unreachable" not in done.stdout, done
     assert device in succeeds("fleet", "list", *first.control)
-    piko("fleet", "diagnose", device, *first.control)
-    second.server.wait_log("fleet order", author="control socket")
+    piko("fleet", "diagnose", device, *first.control, environment={"SUDO_USER": "carol"})
+    second.server.wait_log("fleet order", author="carol")
 
 
 def test_the_first_node_checks_the_rights(cluster, device, tmp_path):

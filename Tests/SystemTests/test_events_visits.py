@@ -16,7 +16,7 @@ from programs import BIN, SLOW
 from support import releases
 from support.api import Api, admin_of, admin_port
 from support.domain import DEADLINE, piko, succeeds
-from support.events import Gateway, call, events, gateway, problems  # noqa: F401
+from support.events import Gateway, call, events, gateway, problems, wait_event  # noqa: F401
 from support.services import demo  # noqa: F401
 from support.tokens import bearer, token
 from support.users import Member
@@ -160,6 +160,26 @@ def test_a_change_names_its_author(office, tmp_path):
 def test_a_revocation_for_all_tenants_is_filed_under_its_holder(office):
     call(office.nodes[0], "POST", "revocations", {"sub": "mallory", "tenant": "*"})
     assert [one["cause"] for one in events(office.nodes[1], "mallory")] == ["token.revoke"]
+
+
+def test_a_devices_name_and_alias_find_all_its_endpoints(gateway, tmp_path):
+    (tmp_path / "fleet.key").write_text(succeeds("token", "key"))
+    (node,) = gateway.grow(1, "--fleet.key-file", tmp_path / "fleet.key")
+    (tmp_path / "token").write_text(call(node, "POST", "tenants/acme/tokens", {"role": "enrolment"})["token"])
+    flags = ["--connect.tenant-id", "acme", "--enrol.token-file", tmp_path / "token", "--state-dir", tmp_path / "device"]
+    agent = gateway.program("agent", "http", "{device}-web", gateway.service.port, *node.agent_flags(), *flags)
+    endpoint = agent.wait_log("^connected")["endpoint-id"]
+    device = endpoint.removesuffix("-web")
+    wait_event(node, f"acme/{device}", "online")
+    call(node, "PUT", "tenants/acme", {"domains": ["acme.localhost"]})
+    assert node.get(f"{endpoint}.acme", headers=bearer(holder_token(node, "nightshift"))).status == 200
+    wait_visit(node, "token nightshift")
+    succeeds("fleet", "name", device, "berlin-1", "--tenant-id", "acme", *node.control)
+    for name in device, "berlin-1", "berlin-1-web":
+        for listed in visits(node, f"acme/{name}"), events(node, f"acme/{name}"):
+            assert [(one["subject"], one["alias"]) for one in listed] == [(f"acme/{endpoint}", "acme/berlin-1-web")]
+    for flags in [], ["--visits"], ["--open"]:
+        assert "acme/berlin-1-web" in succeeds("events", "acme/berlin-1", *flags, "--output", "table", *node.control)
 
 
 def test_a_backup_holds_visits_and_changes_but_no_outages(office, tmp_path):
