@@ -26,6 +26,8 @@ final class VisitHistory {
     private static let reviewEvery = Duration.seconds(5)
     /// Ends leave in batches that the store and the other nodes can take.
     private static let endsPerStep = 1_000
+    /// A node that stops has time for one batch. Its other visits end after its next start.
+    private static let lastEndsMax = 4_000
     private static let stepEvery = Duration.milliseconds(100)
     /// Less than `OpenVisits.idleTime`, so a visit's last use is saved before its end is written.
     private static let saveEvery = Duration.seconds(20)
@@ -48,8 +50,8 @@ final class VisitHistory {
         copier.start(storingIn: store)
         // The workers have ended by then.
         parts.calls.cluster()?.farewells.append { [unowned self] done in
-            let now = UnixTime.now
-            end(Array(open.visits.keys), ifUnusedSince: now + OpenVisits.idleTime)
+            let longest = open.visits.sorted { $0.value.seconds > $1.value.seconds }.prefix(Self.lastEndsMax)
+            end(longest.map(\.key), ifUnusedSince: UnixTime.now + OpenVisits.idleTime)
             copier.finish(done)
         }
         timer.schedule(after: Self.reviewEvery)
