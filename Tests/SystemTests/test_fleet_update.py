@@ -111,6 +111,7 @@ class Visitors(Load):
 
 
 @abilities.USER_NAMESPACES.needed
+@pytest.mark.timeout(1_200 * SLOW)
 @pytest.mark.parametrize("count", [5, pytest.param(30, marks=pytest.mark.soak)])
 def test_a_cluster_updates_its_devices_under_traffic(team, web, signer, program_host, tmp_path, count):
     nodes = [team.add() for _ in range(3)]
