@@ -67,7 +67,8 @@ def use_tenant_files(site, mill):
     site.connect(site.agent("a tenant with a port", token, "db", tenant="beta", offer=f"kind=tcp,port={port}"))
     site.note("claims", str(port), "db")
     site.agent("a private tenant's TLS endpoint", site.sign("beta-agents.key"), "tls", tenant="beta", offer="kind=tls")
-    site.visit("a private tenant at an SNI port without tenants", "tls.beta.localhost", "beta/tls", sni=True)
+    answer = "closed" if site.since(12) else "beta/tls"
+    site.visit("a private tenant at an SNI port without tenants", "tls.beta.localhost", answer, sni=True)
     machines.record_device(site, "tenants-device", "meter", "beta")
 
 
@@ -156,13 +157,15 @@ def record_visits(site, ada):
 def shared_settings(site):
     """An entry without a guard before a guard, an SNI port without `tenants` and an empty allow list must all stay readable."""
     proxy = {"routes": [{"host": "routed.localhost", "endpoint_id": "ada-web"}], "ports": public_ports(site)}
-    if site.since(4):
+    if site.since(4) and not site.since(12):
         proxy["access"] = {"allow": []}
     rules = [
         {"match": "ada-wiki", "login": STAFF},
         {"match": "ada-office-model", "timeout": "10m"},
         {"match": "ada-office*", "access": OFFICE_ONLY},
     ]
+    if site.since(12):
+        rules[1]["access"] = OFFICE_ONLY
     return {"endpoints": rules, "proxy": proxy}
 
 
@@ -268,7 +271,7 @@ def record_guards(site, ada, provider):
         site.agent(f"the agent of {endpoint}", ada.agent, endpoint)
     site.office_only("a guard in the settings", "ada-office.localhost", "ada-office")
     site.visit("the office at an entry before a guard", "ada-office-model.localhost", "ada-office-model", source=OFFICE)
-    site.visit("a stranger at an entry before a guard", "ada-office-model.localhost", "ada-office-model")
+    site.visit("a stranger at an entry before a guard", "ada-office-model.localhost", 403 if site.since(12) else "ada-office-model")
 
     site.agent("a user's TLS endpoint", ada.agent, "ada-tls", offer="kind=tls")
     site.visit("a user's TLS endpoint at the SNI port", "ada-tls.localhost", "ada-tls", sni=True)
