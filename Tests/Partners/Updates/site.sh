@@ -134,9 +134,10 @@ start_afresh() {
 
 # MARK: Time
 
-# Lets `skip` move the agent's clocks. A static program ignores this, and keeps the real time.
+# Lets `skip` move the agent's clocks. A static program ignores this, and keeps the real time. So does io_uring.
 fake_clock() {
     echo +0 >"$disk/etc/piko/clock"
+    echo 'io_backend: epoll' >>"$disk/etc/piko/agent.yaml"
     drop_in "Environment=LD_PRELOAD=$(device sh -c 'echo /usr/lib/*/faketime/libfaketimeMT.so.1')" \
         'Environment=FAKETIME_TIMESTAMP_FILE=/etc/piko/clock FAKETIME_NO_CACHE=1 FAKETIME_DONT_FAKE_MONOTONIC=0'
     start_afresh
