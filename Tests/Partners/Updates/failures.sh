@@ -46,7 +46,6 @@ part_programs() {
     for kind in crashes hangs cut-short other-architecture refuses-the-file; do
         publish "$kind" "$work/$kind"
         changes_nothing "an update fails: $kind" 'did not start' "$kind"
-        grep -F "$name" <<<"$said" | tail -n 1
     done
     check 'nothing is kept' device test ! -e "$state/update/kept"
     keep good
@@ -71,7 +70,7 @@ part_mute() {
 # on_trial NAME: returns during the trial of a new update. $order is the command's process.
 on_trial() {
     publish "$1"
-    background order update "$1" 40s
+    background order update "$1" 20s
     order=$!
     eventually "the update '$1' is on trial" listed_as 'on trial'
     eventually 'its program runs' runs "$(stored "$digest")"
@@ -169,7 +168,7 @@ mount_state() {
 # note_state FOLDER: keeps a copy of a state folder's update/ in cuts/, unless one with the same files is there.
 note_state() {
     local key
-    key=$(cd "$1/update" && { find . -printf '%p %m %s\n' | sort; cat kept; } | sha256sum | cut -c 1-8)
+    key=$(cd "$1/update" && { find . -type f -printf '%p %m %s\n' | sort; cat kept; } | sha256sum | cut -c 1-8)
     [ -e "$work/cuts/$key" ] || cp -a "$1/update" "$work/cuts/$key"
 }
 
@@ -285,7 +284,7 @@ part_disks() {
     for option in noexec:noexec ro:Read-only; do
         # The unit has its own copy of the mount.
         device nsenter --target "$(show MainPID)" --mount mount -o "remount,bind,${option%:*}" "$state"
-        changes_nothing "a ${option#*:} disk" "${option#*:}" good
+        changes_nothing "a disk with ${option%:*}" "${option#*:}" good
         device nsenter --target "$(show MainPID)" --mount mount -o remount,bind,rw,exec "$state"
     done
     check 'nothing was downloaded' test -z "$(device find "$state" -size +100k)"
