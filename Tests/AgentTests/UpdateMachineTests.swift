@@ -98,6 +98,13 @@ extension SimulatedDevice {
         #expect(device.kept == nil && device.runningSerial == nil)
     }
 
+    @Test func aTunnelThatOnlyLooksConnectedPassesNoTrial() {
+        let device = SimulatedDevice()
+        device.update(to: SimulatedUpdate(serial: 1, version: 2)) { device.main?.machine.result?.state == .running("on trial") }
+        device.wait(seconds: 66)
+        #expect(device.kept == nil && device.runningSerial == nil)
+    }
+
     @Test func aProgramThatNeverGetsItsOrderHandsBack() {
         let device = SimulatedDevice()
         device.update(to: SimulatedUpdate(serial: 1, version: 2)) { device.runningSerial == 1 }

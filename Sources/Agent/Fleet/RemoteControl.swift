@@ -95,12 +95,12 @@ final class RemoteControl {
 
     /// The server repeats an order until the device reports it, so one that comes at a busy time can be dropped.
     func take(_ order: JSONValue) {
-        guard let id = order["id"]?.string, id.utf8.count <= 64, id != orderID, !isBusy else { return }
+        guard let id = order["id"]?.string, id.utf8.count <= 64, !isBusy else { return }
         let action = FleetOrder(json: order)?.action
         switch (action, updater) {
         case (.update(let update, let trial), let updater?): pass(.update(id: id, update, trial: Self.trial(trial)), order, to: updater)
         case (.revert, let updater?): pass(.revert(id: id), order, to: updater)
-        default: if updater?.isBusy != true { carryOut(action, order, id: id) }
+        default: if id != orderID, updater?.isBusy != true { carryOut(action, order, id: id) }
         }
     }
 
@@ -232,8 +232,11 @@ final class RemoteControl {
     }
 
     private func pass(_ event: UpdateMachine.Event, _ order: JSONValue, to updater: Updater) {
-        // Another order's result has displaced this one's.
-        if order.text("id") == updater.result?.id { return reportUpdate() }
+        if order.text("id") == updater.result?.id {
+            // Another order's result has displaced this one's.
+            if order.text("id") != orderID { reportUpdate() }
+            return updater.send(event)
+        }
         guard updater.takesOrders else { return }
         log(order)
         updater.send(event)

@@ -85,6 +85,8 @@ struct UpdateMachine {
 
     /// How long each program gets before the other one has its turn.
     static let patience = Duration.seconds(600)
+    /// How long after its trial a program waits for the order to come again. A dead tunnel would look connected for longer than a trial.
+    static let confirmationTime = Duration.seconds(30)
     /// From SIGUSR2 to SIGKILL.
     static let handBackTime = Duration.seconds(60)
 
@@ -119,7 +121,7 @@ struct UpdateMachine {
         switch phase {
         case .idle: min(changeAt, offlineLimit)
         case .fetching: offlineLimit
-        case .trial(_, let end): min(end, offlineLimit)
+        case .trial(_, let end): offlineSince == nil ? end + Self.confirmationTime : min(end, offlineLimit)
         case .guarding(let end, _): end
         case .starting, .checking, .handingOver, .keeping, .handingBack, .deleting, .ended: .never
         }
@@ -175,6 +177,9 @@ struct UpdateMachine {
             if ownDigest == nil, !foundMark { return kept.verdict == .nothing ? [] : tryKept(facts(), now) }
             if !isOwnKept { changeAt = now + Self.patience }
             return []
+        case (.trial(let order, let end), .update(let id, _, _)) where id == order.id && now >= end:
+            phase = .keeping(order)
+            return [.keep(order.signed, digest: order.program.digest)]
         case (_, .update(let id, let signed, let trial)) where takesOrders && id != result?.id:
             return take(id, signed, trial: trial, facts(), now)
         case (_, .revert(let id)) where takesOrders && id != result?.id:
@@ -313,10 +318,8 @@ struct UpdateMachine {
             return [.killSuccessor]
         case _ where now >= offlineLimit:
             return handBack("the program had no tunnel for ten minutes")
-        case .trial(let order, _):
-            guard offlineSince == nil else { return handBack("the new program was not connected at the end of its trial") }
-            phase = .keeping(order)
-            return [.keep(order.signed, digest: order.program.digest)]
+        case .trial:
+            return handBack("the new program did not hear from the server at the end of its trial")
         default:
             return ownDigest == nil ? tryKept(facts(), now) : handBack("the new program has not received its order")
         }
