@@ -169,7 +169,9 @@ mount_state() {
 note_state() {
     local key
     key=$(cd "$1/update" && { find . -type f -printf '%p %m %s\n' | sort; cat kept; } | sha256sum | cut -c 1-8)
-    [ -e "$work/cuts/$key" ] || cp -a "$1/update" "$work/cuts/$key"
+    [ ! -e "$work/cuts/$key" ] || return 0
+    # On a busy machine, the next write may come during the copy.
+    cp -a "$1/update" "$work/cuts/$key" 2>/dev/null || rm -r "$work/cuts/$key"
 }
 
 # After each call that strace reports, notes the two extremes of a power cut: all writes have reached the disk, or only the synced ones.
