@@ -40,13 +40,16 @@ part_programs() {
     # ELF's number for the VAX, which no emulator will be registered for.
     cp "$static_agent" "$work/other-architecture"
     printf '\113\0' | dd of="$work/other-architecture" bs=1 seek=18 conv=notrunc status=none
-    # It does not know a key of the file.
-    sed 's/state_dir/state_dis/g' "$static_agent" >"$work/refuses-the-file"
+    # As if it did not know a key of the device's file.
+    install "$static_agent" "$disk/usr/local/bin/next-agent"
+    echo 'unknown_key: true' | cat "$disk/etc/piko/agent.yaml" - >"$disk/etc/piko/next.yaml"
+    printf '#!/bin/sh\nexec /usr/local/bin/next-agent agent start --config.path /etc/piko/next.yaml\n' >"$work/refuses-the-file"
     start_traffic
     for kind in crashes hangs cut-short other-architecture refuses-the-file; do
         publish "$kind" "$work/$kind"
         changes_nothing "an update fails: $kind" 'did not start' "$kind"
     done
+    check 'the last one for its reason' grep -F unknown_key <(journal)
     check 'nothing is kept' device test ! -e "$state/update/kept"
     keep good
     check_traffic
