@@ -220,8 +220,9 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Agent", "Authentication", "Base", "Config", "Control", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory",
-                "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
+                "Agent", "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON",
+                "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
+                "Text",
             ]),
         tests(
             "WorkerTests",

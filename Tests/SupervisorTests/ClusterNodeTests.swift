@@ -99,7 +99,8 @@ private func member(_ loop: Loop, _ config: ServerConfig) throws -> Node {
         there.cluster?.reconfigure(try config("b", admin: "no-such-host.invalid:5"))
         #expect(loop.turn { here.cluster?.known["b"]?.adminAddress == "no-such-host.invalid:5" })
         here.dials.dialAdmin(link, 4, "b", otherwise: relay)
-        #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow, DialCode.unreachable] })
+        // The relay takes over, and gives the worker a socket.
+        #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow, 0] })
         link.close()
         withExtendedLifetime((here, there, owner)) {}
     }

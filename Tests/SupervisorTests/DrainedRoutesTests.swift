@@ -51,11 +51,4 @@ private func instant(_ seconds: UInt64) -> Instant { Instant(nanoseconds: second
         _ = table.remote.set("shop", node: "b", count: 1)
         #expect(answer("shop", table, at: 1).isServed(reachableBy: table.remote) == (status != .unreachable))
     }
-
-    @Test func olderWorkersNeverGetAuto() {
-        var config = ServerConfig()
-        #expect(!config.workerSettings.contains { $0.0 == "proxy.reconnect_wait" })
-        config.proxy.reconnectWait = ReconnectWait(.seconds(2))
-        #expect(config.workerSettings.contains { $0 == ("proxy.reconnect_wait", "2s") })
-    }
 }

@@ -44,7 +44,8 @@ import Testing
     /// An override as releases up to 0.11.0 have stored it.
     private func storedOverride(_ path: String, _ text: String, replacing former: [String]) -> RecordChange {
         let digests = former.map { Hex.encode(SHA256.hash(value($0).documentBytes).prefix(8)) }
-        return .restrict(RecordKey(kind, "1 \(path)"), JSONValue(fields: ["value": value(text), "replaced": JSONValue(strings: digests)]).documentBytes)
+        let record = JSONValue(fields: ["value": value(text), "replaced": JSONValue(strings: digests)])
+        return .restrict(RecordKey(kind, "1 \(path)"), record.documentBytes)
     }
 
     @Test(arguments: [(0, 2), (1, 2), (99, 99)])

@@ -147,7 +147,7 @@ private struct Side {
             try node.read(list, files)
             #expect(node.book.isRevoked(Revocation(.id, "ada-1")) == isRevoked && node["ada"] != nil)
         }
-        try node.read("- jti: ada-1")
+        try node.read("- jti: ada-1  # ends its user")
         try node.read("[]")
         #expect(node.book.isRevoked(Revocation(.id, "ada-1")) && node["ada"] == nil)
     }

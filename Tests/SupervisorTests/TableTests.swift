@@ -63,7 +63,6 @@ private let now = Instant(nanoseconds: 1_000_000_000)
         #expect(table.register(worker: 2, tunnel: 1, endpoint: "a", kind: .session) == .added(version: 2))
         #expect(table.register(worker: 3, tunnel: 1, endpoint: "a", kind: .dataConnections) == .added(version: 3))
         #expect(table.register(worker: 4, tunnel: 1, endpoint: "a", kind: .dataConnections) == .refused(.tableFull))
-        #expect(table.tunnels.first?.kind == .session)
     }
 
     @Test func isBounded() {

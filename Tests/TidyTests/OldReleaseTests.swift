@@ -27,7 +27,8 @@ import Testing
         let releases = try Self.releases(finished: false)
         let sources = Tree.files(["Sources"], ["swift", "c", "h", "js", "html"])
             .filter { file in !Self.mayNameReleases.contains { file.path.hasPrefix($0) } }
-        let number = /[0-9.]*[0-9]/
+        // The original Piko's versions begin with a "v".
+        let number = /v?[0-9.]*[0-9]/
         let phrase = /older (node|worker|server)/.ignoresCase()
         let found = places(in: sources) { line in
             if line.contains("lder "), line.contains(phrase) { return true }
@@ -43,7 +44,7 @@ import Testing
         #expect(constants.count == 1)
         let files = Tree.files(["Tests", "perf", "script/checks"], ["py", "sh", ""])
             .filter { !$0.path.hasPrefix("Tests/Stored/") && !$0.path.hasPrefix("Tests/Corpus/") }
-        let commit = /(?:built|build_release|archive|checkout|worktree add|[A-Z_]*(?:VERSION|RELEASE|COMMIT)[A-Z0-9_]* ?=)\W+([0-9a-f]{7,40})\b/
+        let commit = /(?:built|build_release|archive|checkout|worktree add|(?:VERSION|RELEASE|COMMIT)\w* ?=)\W+([0-9a-f]{7,40})\b/
         let cues = ["uilt", "uild_release", "archive", "checkout", "worktree", "VERSION", "RELEASE", "COMMIT"]
         let found = places(in: files) { line in
             cues.contains { line.contains($0) } && line.matches(of: commit).contains { $0.output.1 != previous }

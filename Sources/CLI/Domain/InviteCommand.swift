@@ -103,7 +103,7 @@ struct InviteCommand {
             nodes(answer.unreachable).map { "These nodes are unreachable, and get the change when they return: \($0)." },
             answer.isSuspended == true ? "Warning: \(name) is suspended; see piko users --help." : nil,
             answer.failure.map { "piko: \($0)" },
-            config.revokes ? nodes(answer.tooOld).map { "Copy \(terms.revocationFile) to the nodes whose version is too old: \($0)." } : nil,
+            config.revokes ? nodes(answer.tooOld).map { "Copy \(terms.revocationFile) to the nodes that are too old: \($0)." } : nil,
         ]
         for case let line? in lines { Output.complain(VisibleText.escaping(line) + "\n") }
         return answer.failure == nil
