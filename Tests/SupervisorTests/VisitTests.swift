@@ -32,6 +32,7 @@ import Testing
         var open = OpenVisits()
         let began = documents(open.note(report("user ada"), at: start))
         #expect(began.map(\.detail) == ["user ada from 192.0.2.7"])
+        #expect(open.note(report("user ada", at: 35), at: start + .seconds(35)) == nil)
         #expect(open.note(report("user ada", at: 69), at: start + .seconds(70)) == nil)
         // Another worker's report comes late.
         #expect(open.note(report("user ada", at: 30), at: start + .seconds(71)) == nil)
@@ -43,6 +44,20 @@ import Testing
         #expect(ended.map(\.detail) == ["user ada from 192.0.2.7, after 69 s"])
         #expect(ended.map(\.time.time) == [start + .seconds(69)])
         #expect(open.visits.isEmpty)
+    }
+
+    @Test func aVisitFromBeforeACrashEndsOnceAndIsNotContinued() {
+        var before = OpenVisits()
+        before.node = "first"
+        before.firstNode = "first"
+        _ = before.note(report("user ada"), at: start)
+        var after = before
+        after.node = "second"
+
+        let lines = documents(after.note(report("user ada", at: 3_600), at: start + .seconds(3_600)))
+        #expect(lines.map(\.detail) == ["user ada from 192.0.2.7, after 0 s", "user ada from 192.0.2.7"])
+        let ended = documents(before.end(VisitKey(report("user ada")), ifUnusedSince: start))
+        #expect(ended.map(\.id) == [lines[0].id])
     }
 
     @Test func aNameFindsItsPersonOwnerEndpointOrDevice() {
@@ -79,7 +94,7 @@ import Testing
     }
 
     private func line(_ visitor: String, _ endpoint: String = "acme/ssh", at second: Int) -> [UInt8] {
-        VisitKey(report(visitor, endpoint)).line(.connected, at: start + .seconds(second), node: "n")
+        VisitKey(report(visitor, endpoint)).line(.connected, at: start + .seconds(second), node: "n", firstNode: "n")
     }
 
     @Test func aFullStoreCutsTheLargestGroupsLargestPersonAndThenItsOldestLines() {

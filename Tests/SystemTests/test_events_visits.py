@@ -98,6 +98,15 @@ def test_each_admitted_visitor_is_one_visit_at_every_node(office):
     assert "connected" in table and "user ada from 127.0.0.1" in table
 
 
+def test_no_holder_passes_for_a_tenant_or_a_user(office):
+    node = office.nodes[0]
+    call(node, "PUT", "tenants/beta", {})
+    for holder in "beta", "beta/", "user mallory":
+        visit(node, holder_token(node, holder))
+        wait_until(lambda holder=holder: visits(node, f"token {holder}"), DEADLINE)
+        assert visits(node, holder) == []
+
+
 def test_only_admins_read_visits_and_plain_events_have_none(office):
     node = office.nodes[0]
     for holder in "one", "two", "three":

@@ -23,7 +23,10 @@ struct HistoryFiles {
     /// A running node moves lines only into files with lower numbers, so these are read last.
     private mutating func add(_ folder: String, in stateFolder: String, keeping isKept: (ArraySlice<UInt8>) -> Bool) {
         let prefix = NodeFiles.logPrefix
-        let names = ((try? FileContents.names(in: "\(stateFolder)/\(folder)")) ?? []).filter { $0.hasPrefix(prefix) }
+        let place = "\(stateFolder)/\(folder)"
+        let found = try? FileContents.names(in: place)
+        if found == nil, !FileAccess.isMissing(place) { warnings.append("the backup lacks its history, because \(place) can't be read") }
+        let names = (found ?? []).filter { $0.hasPrefix(prefix) }
         for number in names.compactMap({ UInt32($0.dropFirst(prefix.count)) }).sorted(by: >) {
             let name = "\(folder)/\(prefix)\(number)"
             let path = "\(stateFolder)/\(name)"

@@ -69,7 +69,7 @@ enum EventsCommand {
         let rows = found.items.reversed().map { command.format == .table ? EventTable.aliased($0.json) : $0.json }
         let hint = (isOpen ? "Nobody is connected." : "No visits.") + " Only users, logins and tokens with a holder are recorded."
         let status = command.print(rows: rows, columns: columns, listing: listing, ifEmpty: hint)
-        if command.format == .table, rows.isEmpty, isNameUnknown(command), !hasVisits(command) {
+        if rows.isEmpty, isNameUnknown(command), !hasVisits(command) {
             Output.complain("The whole history has nothing with that name.\nA tenant's endpoint is written TENANT/ENDPOINT.\n")
         }
         warnOfGaps(command, next: found.next, missingNodes: found.missingNodes, of: "visits")

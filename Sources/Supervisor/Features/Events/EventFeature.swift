@@ -73,7 +73,7 @@ final class EventFeature: NodeFeature, OperationSource {
         book = ConditionBook()
         facts = NodeEndpointDirectory(lifecycle: lifecycle, registry: registry, table: table)
         store = EventStore(.events, in: parts.state)
-        visits = VisitHistory(parts, events: store)
+        visits = VisitHistory(parts, events: store) { name in lifecycle.setup.config.upstream.tenants.contains { $0.id == name } }
         peers = EventExchange(parts, book: book)
         reporter = EventReporter(parts, registry: registry, traffic: traffic, inquiries: inquiries, peers: peers)
         outages = OutageWatch(book, facts: facts)

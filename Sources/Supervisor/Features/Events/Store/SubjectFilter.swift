@@ -13,11 +13,15 @@ struct SubjectFilter: Sendable {
     /// The start of a device's other endpoints.
     private let devicePrefix: [UInt8]?
 
+    /// A tenant chooses its holders' names, so none may pass for a tenant or for a visitor of another kind.
+    private let findsBareVisitor: Bool
+
     private static let space = UInt8(ascii: " ")
 
     init(_ question: EventQuestion) {
         name = Array(VisibleText.escaping(question.subject).utf8)
         tenant = name + [UInt8(ascii: "/")]
+        findsBareVisitor = !question.subject.hasSuffix("/") && !["user ", "login ", "token "].contains(where: question.subject.hasPrefix)
         realName = question.realName.map { Array($0.utf8) }
         let device = question.realName ?? question.subject
         devicePrefix = DeviceAlias.hasDeviceID(device) ? Array("\(device)-".utf8) : nil
@@ -30,7 +34,7 @@ struct SubjectFilter: Sendable {
         if let devicePrefix, lines.bytes[subject].starts(with: devicePrefix) { return true }
         let (owner, visitor) = Self.splitWord(share, in: lines)
         if lines.has(name, at: owner) || lines.has(tenant, at: owner) || lines.has(name, at: visitor) { return true }
-        return lines.has(name, at: Self.splitWord(visitor, in: lines).rest)
+        return findsBareVisitor && lines.has(name, at: Self.splitWord(visitor, in: lines).rest)
     }
 
     private static func splitWord(_ field: Range<Int>, in lines: EventLines) -> (word: Range<Int>, rest: Range<Int>) {

@@ -4,14 +4,15 @@ import PikoBase
 import PikoHelperJobs
 import PikoReactor
 
-/// Checked lines: that time, and then each visit's first use, last use and key. Times are milliseconds since 1970.
+/// Checked lines: that time and the node's first ID, then each visit's first use, last use and key.
+/// Times are milliseconds since 1970.
 struct OpenVisitFile: StoreSnapshot {
     private var bytes: [UInt8]
 
     static func path(in folder: String) -> String { folder + "/open1" }
 
     init(_ open: OpenVisits, fetchedUntil: UnixTime) {
-        bytes = CheckedLine.seal(Array("\(fetchedUntil.milliseconds)".utf8))
+        bytes = CheckedLine.seal(Array("\(fetchedUntil.milliseconds)\t\(open.firstNode)".utf8))
         bytes.reserveCapacity(open.visits.keys.reduce(bytes.count) { $0 + $1.bytes.count + 48 })
         for (key, times) in open.visits {
             bytes += CheckedLine.seal(Array("\(times.first.milliseconds)\t\(times.last.milliseconds)\t".utf8) + key.bytes)
@@ -34,7 +35,8 @@ struct OpenVisitFile: StoreSnapshot {
                 continue
             }
             let words = bytes[body].split(separator: CheckedLine.tab, maxSplits: 2)
-            if words.count == 1 { fetchedUntil = time(words[0]) }
+            if words.count < 3, let first = words.first { fetchedUntil = time(first) }
+            if words.count == 2 { open.firstNode = String(decoding: words[1], as: UTF8.self) }
             if words.count == 3 { open.insert(VisitKey(bytes: Array(words[2])), .init(first: time(words[0]), last: time(words[1]))) }
         }
         return isWhole

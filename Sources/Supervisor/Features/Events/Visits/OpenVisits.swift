@@ -14,6 +14,8 @@ struct OpenVisits {
     }
 
     var node = ""
+    /// The node's ID when it first saved its visits. It goes into the IDs of lines, which must stay the same after a restart.
+    var firstNode = ""
     private(set) var visits: [VisitKey: Times] = [:]
     private(set) var mergedReports: UInt64 = 0
     private let countMax: Int
@@ -33,21 +35,22 @@ struct OpenVisits {
         self.personMax = personMax
     }
 
-    /// Returns the line of a new visit.
+    /// Returns the line of a new visit. If the visitor's last one has not been ended yet, as after a crash, its end comes first.
     mutating func note(_ report: VisitReport, at now: UnixTime) -> [UInt8]? {
         func time(_ milliseconds: UInt64) -> UnixTime {
             UnixTime(nanoseconds: min(milliseconds, UInt64(clamping: now.milliseconds)) * 1_000_000)
         }
         let times = Times(first: time(report.first), last: time(report.last))
         let own = VisitKey(report)
+        let ended = end(own, ifUnusedSince: times.first - Self.idleTime) ?? []
         if extend(own, to: times.last) { return nil }
         let key = keyWithinLimits(own)
         if key != own {
             mergedReports += 1
-            if extend(key, to: times.last) { return nil }
+            if extend(key, to: times.last) { return ended.isEmpty ? nil : ended }
         }
         insert(key, times)
-        return key.line(.connected, at: times.first, node: node)
+        return ended + key.line(.connected, at: times.first, node: node, firstNode: firstNode)
     }
 
     private mutating func extend(_ key: VisitKey, to last: UnixTime) -> Bool {
@@ -91,7 +94,7 @@ struct OpenVisits {
             visits = [:]
             personCounts = [:]
         }
-        return key.line(.disconnected, at: times.last, seconds: times.seconds, node: node)
+        return key.line(.disconnected, at: times.last, seconds: times.seconds, node: node, firstNode: firstNode)
     }
 
     /// Who is connected now.
@@ -102,7 +105,8 @@ struct OpenVisits {
             let fields = key.fields
             guard filter.matches(share: fields.share, subject: fields.endpoint, in: EventLines(bytes: key.bytes)) else { continue }
             guard search.needs(times.first) else { continue }
-            search.scan(EventLines(bytes: key.line(.connected, at: times.first, seconds: times.seconds, node: node)))
+            let line = key.line(.connected, at: times.first, seconds: times.seconds, node: node, firstNode: firstNode)
+            search.scan(EventLines(bytes: line))
         }
         return search.result
     }

@@ -13,6 +13,7 @@ import PikoTelemetry
 
 final class VisitHistory {
     private let parts: NodeParts
+    private let isTenant: (String) -> Bool
     private let store: EventStore
     private let copier: VisitCopier
     private let fetcher: HistoryFetcher
@@ -20,6 +21,8 @@ final class VisitHistory {
     /// The visits that were idle at the last review, and have not been ended yet.
     private var idle: [VisitKey] = []
     private var saved = (time: Instant(nanoseconds: 0), hadVisits: false)
+    /// After a crash, a visit that was never saved would never end.
+    private var hasUnsavedVisit = false
     private var isRunning = false
     private lazy var timer: CallbackTimer = CallbackTimer(parts.loop) { [unowned self] in step() }
 
@@ -34,8 +37,9 @@ final class VisitHistory {
     private static let saveWithoutVisitsEvery = Duration.hours(1)
 
     /// `events`: the store that holds the changes.
-    init(_ parts: NodeParts, events: EventStore) {
+    init(_ parts: NodeParts, events: EventStore, isTenant: @escaping (String) -> Bool) {
         self.parts = parts
+        self.isTenant = isTenant
         store = EventStore(.visits, in: parts.state)
         copier = VisitCopier(parts)
         let changes = HistoryFetcher.Source(store: events, service: EventOperations.service, subject: EventShare.audit)
@@ -45,6 +49,7 @@ final class VisitHistory {
     func start(node: String) {
         isRunning = true
         open.node = node
+        open.firstNode = node
         store.start { OpenVisitFile.read(in: $0, into: &open, fetchedUntil: &fetcher.fetchedUntil) }
         saved = (parts.loop.now, !open.visits.isEmpty)
         copier.start(storingIn: store)
@@ -71,6 +76,7 @@ final class VisitHistory {
         let now = UnixTime.now
         var lines: [UInt8] = []
         for report in reports { lines += open.note(report, at: now) ?? [] }
+        if !lines.isEmpty { hasUnsavedVisit = true }
         keep(lines)
     }
 
@@ -85,8 +91,8 @@ final class VisitHistory {
 
         // Large tables are saved less often.
         let hasVisits = saved.hadVisits || !open.visits.isEmpty
-        let pause = hasVisits ? max(Self.saveEvery, .milliseconds(open.visits.count * 3)) : Self.saveWithoutVisitsEvery
-        if parts.loop.now - saved.time >= pause { save() }
+        let pause = hasUnsavedVisit ? .zero : hasVisits ? Self.saveEvery : Self.saveWithoutVisitsEvery
+        if parts.loop.now - saved.time >= max(pause, .milliseconds(open.visits.count * 3)) { save() }
     }
 
     private func end(_ keys: [VisitKey], ifUnusedSince time: UnixTime) {
@@ -102,6 +108,7 @@ final class VisitHistory {
     }
 
     private func save() {
+        hasUnsavedVisit = false
         saved = (parts.loop.now, !open.visits.isEmpty)
         let isInUse = store.storedBytes > 0 || !open.visits.isEmpty || fetcher.fetchedUntil != .zero
         if isInUse { store.save(OpenVisitFile(open, fetchedUntil: fetcher.fetchedUntil)) }
@@ -109,7 +116,9 @@ final class VisitHistory {
 
     // MARK: Reports
 
-    var operations: [Operation] { VisitOperations(parts, store: store) { [unowned self] in open.find($0, at: .now) }.operations }
+    var operations: [Operation] {
+        VisitOperations(parts, store: store, isTenant: isTenant) { [unowned self] in open.find($0, at: .now) }.operations
+    }
 
     var problems: [Problem] { store.problems }
 

@@ -54,12 +54,12 @@ struct VisitKey: Hashable, Sendable {
         return EventDocument(at: time, number: kind == .connected ? number : number | 1).id
     }
 
-    func line(_ kind: VisitDocument.Kind, at time: UnixTime, seconds: UInt64? = nil, node: String) -> [UInt8] {
+    func line(_ kind: VisitDocument.Kind, at time: UnixTime, seconds: UInt64? = nil, node: String, firstNode: String) -> [UInt8] {
         let fields = fields
         var rest = [JSONMember("event", .string(kind.rawValue)), JSONMember("address", .string(text(fields.address)))]
         rest.append(JSONMember("node", .string(node)))
         if let seconds { rest.append(JSONMember("seconds", JSONValue(unsigned: seconds))) }
-        var body = Array(id(kind, at: time, node: node).utf8)
+        var body = Array(id(kind, at: time, node: firstNode).utf8)
         body.append(CheckedLine.tab)
         body += bytes[..<fields.endpoint.upperBound]
         body.append(CheckedLine.tab)

@@ -7,11 +7,13 @@ import PikoJSON
 /// A node answers with an empty line, and then the stored lines.
 struct VisitOperations: OperationSource {
     private let parts: NodeParts
+    private let isTenant: (String) -> Bool
 
     static let service = "visits"
 
-    init(_ parts: NodeParts, store: EventStore, findOpen: @escaping (EventQuestion) -> EventLines) {
+    init(_ parts: NodeParts, store: EventStore, isTenant: @escaping (String) -> Bool, findOpen: @escaping (EventQuestion) -> EventLines) {
         self.parts = parts
+        self.isTenant = isTenant
         parts.calls.serve(Self.service) { request, _, reply in
             let question = EventQuestion(JSONValue(document: request) ?? .null)
             let answer = { (found: EventLines) in reply([CheckedLine.newline] + found.bytes) }
@@ -34,6 +36,8 @@ struct VisitOperations: OperationSource {
         var query = try HistoryQuery(call, parts, others: ["open"])
         guard let isOpen = Bool(call.query["open"] ?? "false") else { throw Refusal(field: "open", "must be true or false") }
         query.question.isOpen = isOpen
+        // Another tenant may have given a token this name.
+        if isTenant(query.question.subject) { query.question.subject += "/" }
         // A session may be older than the history.
         if isOpen, call.query["since"] == nil { query.question.first = "" }
         query.ask(Self.service, for: call) { result in
