@@ -17,6 +17,7 @@ import Testing
             supervisorProgram: .init(path: "/usr/bin/piko-supervisor", descriptor: 20),
             workerProgram: .init(path: "/opt/grün \"piko\"/piko-worker", descriptor: 21))
         state.nextWorkerProgram = .init(path: "/opt/next/piko-worker", descriptor: 22)
+        (state.quotas, state.agents, state.usage) = (23, 24, 25)
         state.signals = [15, 1]
         state.keySets = [("http://issuer.example.com/keys", Array("{\"keys\": []}".utf8))]
         state.workers = [
@@ -59,7 +60,7 @@ import Testing
         #expect(read.routesVersion == state.routesVersion && read.counters == 12)
         #expect(read.supervisorProgram == state.supervisorProgram && read.workerProgram == state.workerProgram)
         #expect(read.setup.config == ServerConfig())
-        #expect(Set(read.descriptors) == [5, 6, 7, 8, 9, 10, 12, 13, 14, 15, 20, 21, 22, 30, 31])
+        #expect(Set(read.descriptors) == [5, 6, 7, 8, 9, 10, 12, 13, 14, 15, 20, 21, 22, 23, 24, 25, 30, 31])
         #expect(read.cluster == state.cluster)
         #expect(read.keySets.map(\.url) == state.keySets.map(\.url) && read.keySets.map(\.bytes) == state.keySets.map(\.bytes))
         #expect(read.nextWorkerProgram == state.nextWorkerProgram && read.signals == [15, 1])

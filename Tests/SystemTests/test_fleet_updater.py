@@ -78,7 +78,11 @@ def test_bad_orders_and_programs_change_nothing(managed, signer, program_host):
         assert_fails(device.give(order), reason, refused)
     assert not program_host.requests
 
-    for content, reason in [(script("exit 3"), "exit code 3"), (b"\x7fELF cut short", "Exec format error")]:
+    for content, reason in [
+        (script("exit 3"), "exit code 3"),
+        (b"\x7fELF cut short", "Exec format error"),
+        (script("printf 'started 0.1.0' >&3; sleep 1"), "has version 0.1.0, which is older than the installed"),
+    ]:
         assert_fails(device.give(signer.order(program_host.publish(content))), reason)
     for status, reason in [(404, "status 404"), (302, "follows no redirect"), (200, "ranges")]:
         program_host.status = lambda _, status=status: status

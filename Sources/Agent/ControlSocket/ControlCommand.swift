@@ -60,8 +60,8 @@ enum ControlCommand {
         switch error.code {
         case ECONNREFUSED:
             """
-            process \(pid) is not a running agent, or has no control socket in this network namespace; if it is an agent, use \
-            kill -\(request.signalName) \(pid)
+            process \(pid) is not a running agent, or has no control socket in this network namespace; if pgrep piko-agent lists it, \
+            use kill -\(request.signalName) \(pid)
             """
         case EAGAIN: "the agent has not answered in \(secondsMax(for: request)) s; its log says whether it did \(request.rawValue) later"
         default: "cannot ask process \(pid): \(error)"

@@ -106,7 +106,8 @@ final class ControlSocket: ListenerDelegate {
 
     override func accepted(_ listener: Listener, descriptor: consuming OwnedDescriptor) {
         guard ProcessSocket.isTrusted(peerOf: descriptor) else {
-            return ProcessSocket.send(ControlAnswer.failed("only root and the agent's own user may ask it").bytes, on: descriptor)
+            let rule = "only root and the agent's own user may ask it; as nobody in a user namespace, send the signal instead"
+            return ProcessSocket.send(ControlAnswer.failed(rule).bytes, on: descriptor)
         }
         _ = adopt(descriptor)
     }
@@ -145,7 +146,8 @@ final class ControlSocket: ListenerDelegate {
     /// The connection stays open, so that its end tells the asker of the exit. Unlike a second signal, a second request cuts nothing.
     private func stop(for asker: Asker) {
         asker.state = .running(.stop)
-        asker.send(.ok("The agent has stopped."))
+        let news = successor == nil ? "The agent has stopped." : "This process has stopped, but its successor goes on."
+        asker.send(.ok(news))
         if !isStopping { perform(ControlRequest.stop.signal) }
     }
 

@@ -25,6 +25,8 @@ struct ProgramStart {
     var environment: [String]
     /// Nil in the installed program.
     var stored: (digest: String, installedVersion: String)?
+    /// Set for the start of a stored program. A misnamed one of an earlier release might never hand back.
+    var oldestVersion: String?
 
     /// What the process finds at its start. The variables that are meant for it alone are gone from its environment afterwards.
     static func take() -> ProgramStart? {
@@ -41,8 +43,9 @@ struct ProgramStart {
 
     /// The same start for a stored program.
     func ofStored(_ digest: String, at storedPath: String) -> ProgramStart {
-        let variable = "\(Self.storedVariable)=\(digest) \(stored?.installedVersion ?? BuildInfo.version) \(path)"
-        return ProgramStart(path: storedPath, arguments: arguments, environment: environment + [variable])
+        let installed = stored?.installedVersion ?? BuildInfo.version
+        let variable = "\(Self.storedVariable)=\(digest) \(installed) \(path)"
+        return ProgramStart(path: storedPath, arguments: arguments, environment: environment + [variable], oldestVersion: installed)
     }
 }
 
@@ -64,6 +67,7 @@ final class Successor: MessageDelegate {
     private let loop: Loop
     private let logger: Logger
     private let limits: Limits
+    private let oldestVersion: String?
     private let decided: (Result<Void, ProgramError>) -> Void
     private var state = State.starting
     private var hasSpoken = false
@@ -84,6 +88,7 @@ final class Successor: MessageDelegate {
         self.loop = loop
         self.logger = logger
         self.limits = limits
+        oldestVersion = start.oldestVersion
         self.decided = decided
         super.init()
         var pair = try MessageSocket.pair()
@@ -139,6 +144,15 @@ final class Successor: MessageDelegate {
         giveUp()
     }
 
+    private func refuseIfOutdated(_ version: String) {
+        guard let oldestVersion, let oldest = ReleaseNumber(version: oldestVersion), let release = ReleaseNumber(version: version) else {
+            return
+        }
+        guard release < oldest else { return }
+        fail("the program has version \(VisibleText.escaping(version)), which is older than the installed \(oldestVersion)")
+        giveUp()
+    }
+
     private func fail(_ reason: String) {
         guard case .starting = state else { return }
         state = .decided
@@ -164,6 +178,7 @@ final class Successor: MessageDelegate {
                 $0.field("pid", Int(pid))
                 $0.field("version", version)
             }
+            refuseIfOutdated(version)
         case .ready:
             guard case .starting = state else { return }
             state = .decided
