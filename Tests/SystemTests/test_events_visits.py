@@ -265,26 +265,37 @@ def test_a_new_node_fetches_many_pages_once(gateway):
 
 @pytest.mark.soak
 @pytest.mark.timeout(900 * SLOW)
-def test_invented_holders_displace_nobody_else(tmp_path, program, demo):
-    oldest = ["user ada", "token nightshift", "login eve@example.com"]
-
-    def party(number):
-        return (oldest[number], "beta/web" if number == 1 else "acme/web") if number < len(oldest) else (f"token old-{number}", "acme/web")
-
-    fill_store(tmp_path / "node/state", party, STORE_BYTES)
+@pytest.mark.parametrize("place", ["disk", "memory"])
+def test_invented_holders_displace_nobody_else(tmp_path, program, demo, place):
+    state = tmp_path / "node/state"
+    if place == "memory":
+        state.mkdir(0o700, parents=True)
+        (state / "visits").write_text("not a folder")
+    elif BIN.resolve().name == "debug":
+        pytest.skip("a debug build takes too long to search a full store; set PIKO_BIN to a release build")
+    else:
+        fill_store(state, lambda number: ("user bob" if number == 0 else f"token old-{number}", "acme/web"))
     node = Member(tmp_path / "node", *write_tenants(tmp_path / "tenants", ["acme", "beta"]))
+
+    def visit_as(name):
+        user = node.invite(name, "--reach", "*/*").split("~")[1]
+        for tenant, credential in ("acme", user), ("beta", token(sub=name)):
+            headers = [("x-piko-tenant-id", tenant), *bearer(credential, "x-piko-authorization")]
+            assert request(node.address, headers=headers, host="web.localhost", timeout=DEADLINE).status == 200
+
     with contextlib.ExitStack() as stack:
         stack.callback(node.stop)
         serve_tenants(node, program, demo[0], ["acme", "beta"])
+        visit_as("early")
         invent_holders(node, "acme", 100_000)
-        ada = node.invite("ada", "--reach", "*/*").split("~")[1]
-        for tenant, credential in ("acme", ada), ("beta", token(sub="nightshift")):
-            headers = [("x-piko-tenant-id", tenant), *bearer(credential, "x-piko-authorization")]
-            assert request(node.address, headers=headers, host="web.localhost", timeout=DEADLINE).status == 200
-        wait_until(lambda: [len(visits(node, visitor)) for visitor in oldest] == [3, 3, 2], 2 * DEADLINE, every=1)
-        assert visits(node, "old-3") == [] and visits(node, "holder-099999@example.com")
-        assert measured(node, "piko_visits_stored_bytes") <= STORE_BYTES + (1 << 20) and measured(node, "piko_visits_dropped_bytes_total")
-        assert "visits is full, so it has dropped the oldest of acme" in str(problems(node, "events"))
+        visit_as("late")
+        for visitor in "user early", "token early", "user late", "token late":
+            assert wait_visit(node, visitor)["address"] == "127.0.0.1"
+        assert measured(node, "piko_visits_dropped_bytes_total") > 0
+        if place == "disk":
+            assert len(visits(node, "bob")) == 2 and visits(node, "old-1") == []
+            assert measured(node, "piko_visits_stored_bytes") <= STORE_BYTES + (1 << 20)
+            assert "visits is full, so it has dropped the oldest of acme" in str(problems(node, "events"))
 
 
 @pytest.mark.soak
