@@ -1,18 +1,23 @@
 """The page's views for staff: rules, users' email and reach, devices' aliases and updates, visits and authors."""
 # ruff: noqa: F811
 
+import contextlib
 import json
 
 import pytest
+from conftest import page_of
 from forms import assert_fits, expect, fill, press, take_secret
 from selenium.webdriver.common.by import By
 
+from clusters import Clusters
 from peer.http1 import wait_until
 from support.api import admin_of
 from support.domain import DEADLINE, succeeds
 from support.events import call, gateway  # noqa: F401
+from support.fleets import Fleet
 from support.ports import free_port
 from support.tokens import bearer
+from support.updates import ManagedDevice, program_host, script, signer  # noqa: F401
 
 HOLDER = "<img/src=x>"
 
@@ -150,7 +155,7 @@ def test_a_user_gets_an_email_and_reaches_a_tenant(gateway, node, browser):
 
 
 def test_a_device_has_an_alias_links_and_a_history(gateway, node, browser):
-    _, name = start_device(gateway, node)
+    agent, name = start_device(gateway, node)
     start_device(gateway, node, "other")
     token = call(node, "POST", "tenants/acme/tokens", {"role": "client", "sub": HOLDER})["token"]
     wait_until(lambda: node.get(f"{name}-web.acme", headers=bearer(token)).status == 200, DEADLINE)
@@ -193,23 +198,32 @@ def test_a_device_has_an_alias_links_and_a_history(gateway, node, browser):
     press(browser, "Save")
     expect(browser, "devices", "Alias", "", "")
 
+    agent.stop()
+    sees(browser, "#devices tbody", "offline")
+    press(browser, f"acme/{name}", "Revoke", "Revoke")
+    sees(browser, "#devices tbody", "revoked")
+    press(browser, f"acme/{name}", "Forget", "Forget")
+    expect(browser, "devices", "Alias", "")
+    browser.show(f"events?subject=acme/{name}")
+    for change in ("alias removed", "revoked", "forgotten"):
+        sees(browser, "#events tbody", f"device {change} by")
 
-def test_a_device_shows_its_version_and_update(gateway, node, browser):
-    """The device has kept an update, but it has lost the key file."""
-    agent, name = start_device(gateway, node)
-    expect(browser, "devices", "Update", "")
-    assert agent.stop() == 0
-    text = f"piko-agent-update 1799170000 https://updates.localhost/\n{'0' * 64}  piko-agent-9.0.0-linux-amd64\n"
-    (gateway.folder / "device/update").mkdir()
-    (gateway.folder / "device/update/kept").write_text(f"{'0' * 128}\n{text}")
-    start_device(gateway, node)
-    expect(browser, "devices", "Update", "not running")
-    version = call(node, "GET", "access")["version"]
-    assert version in browser.rows("devices")[0]["Version"]
-    assert_fits(browser, "updates")
-    press(browser, f"acme/{name}")
-    assert f"Installed{version}Kept9.0.0, serial 1799170000" in browser.text("dialog .facts")
-    assert_fits(browser, "update")
+
+def test_a_device_shows_its_version_and_update(new_node, signer, program_host, browser, tmp_path):
+    fleet = Fleet(tmp_path, Clusters(new_node), None)
+    (node,) = fleet.start()
+    with contextlib.closing(ManagedDevice(fleet, free_port(), signer.public)) as device:
+        browser.get(f"{page_of(node)}/#key={fleet.admin}")
+        expect(browser, "devices", "Update", "")
+        text = program_host.publish(script(), version="99.0.0")
+        assert device.give(signer.order(text))["state"] == "done"
+        expect(browser, "devices", "Update", "kept")
+        version = browser.rows("devices")[0]["Version"].removeprefix("piko/")
+        assert_fits(browser, "updates")
+        press(browser, device.name)
+        assert f"UpdatekeptInstalled{version}Kept99.0.0, serial {text.split()[1]}" in browser.text("dialog .facts")
+        assert_fits(browser, "update")
+        browser.get("about:blank")
 
 
 def test_visits_are_listed_filtered_and_only_for_admins(gateway, node, browser):

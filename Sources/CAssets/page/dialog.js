@@ -87,7 +87,7 @@ function effects({ changes = [] } = {}) {
   return changes.map(({ heading, endpoints, owners }) => {
     const examples = owners.map((owner) => owner.examples[0]);
     const others = endpoints - examples.length;
-    return `${heading.replace(/^Now /, "Endpoints that now ")}: ${examples.join(", ")}${others ? ` and ${others} more` : ""}.`;
+    return `${heading.replace(/^(Now|Lose) /, (start) => `Endpoints that ${start.toLowerCase()}`)}: ${examples.join(", ")}${others ? ` and ${others} more` : ""}.`;
   });
 }
 

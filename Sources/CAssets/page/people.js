@@ -59,8 +59,9 @@ const removed = (row, values, name) => row[name].filter((one) => !words(values[n
 const VISITOR_LIMITS = [["max_streams", "Connections at once"], ["max_request_rate", "Requests a second"], ["max_byte_rate", "Bytes a second"]];
 const limitFields = (user) => VISITOR_LIMITS.map(([name, label]) =>
   ({ name, label, type: "number", min: 1, value: user[name] ?? "", hint: "Of all visitors, on each node. Empty means no limit." }));
-/** An empty field sends 0, which removes the limit. */
-const limitSettings = (values) => Object.fromEntries(VISITOR_LIMITS.map(([name]) => [name, Number(values[name])]));
+/** Only limits that change are sent, because the history repeats each one. An empty field sends 0, which removes the limit. */
+const limitSettings = (user, values) => Object.fromEntries(VISITOR_LIMITS
+  .map(([name]) => [name, Number(values[name])]).filter(([name, limit]) => limit !== (user[name] ?? 0)));
 
 const userFields = (user) => [
   noteField(user),
@@ -105,7 +106,7 @@ function changeUser(user) {
       if (user.email && values.email.trim().toLowerCase() !== user.email) losses.push(`connections as ${user.email}`);
       return `${losses.length ? `This closes the user's ${listed(losses, 8)}. ` : ""}The user needs no new invite.`;
     },
-    send: (values) => update("PATCH", "users", user, { ...userSettings(user, values), ...limitSettings(values) }),
+    send: (values) => update("PATCH", "users", user, { ...userSettings(user, values), ...limitSettings(user, values) }),
   });
 }
 
