@@ -100,7 +100,7 @@ def test_who_may_do_what_on_every_route(request, port):
     before, routes = stored(admin), list(operations(admin))
     for who, (credential, (read, change)) in table.items():
         for method, path, body in routes:
-            status = read if method == "GET" and path != "admin-keys" else change
+            status = read if method == "GET" and path not in ("admin-keys", "visits") else change
             answer = Api(admin.address, credential).send(method, path, body)
             assert answer.status in ((status,) if status else success(path)), (who, method, path, answer)
             assert b'"settings"' not in answer.body

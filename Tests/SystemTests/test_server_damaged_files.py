@@ -47,6 +47,7 @@ REPORTED = {
 COPIES = {
     "shared.yaml": PLAIN,
     "address-origin": PLAIN,
+    "format": PLAIN,
     "records.guarded": ["unreadable", "missing"],
     "acme/ca/*/orders": PLAIN,
     "acme/ca/*/*.json": FRAMED,
