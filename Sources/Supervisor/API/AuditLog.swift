@@ -20,7 +20,8 @@ struct AuditEntry: Equatable {
     var tenant = ""
     /// False if the call has left everything as it was. It then has a log line, but no event.
     var isChange = true
-
+    /// The event's subject, if it is neither the tenant nor the object.
+    var subject = ""
     /// The detail in pieces that the log does not cut.
     var pieces: [String] {
         var pieces = [""]

@@ -113,7 +113,7 @@ struct RevocationOperations: OperationSource {
     private func lockOut(_ entry: Revocation, _ key: String, _ call: Call<NoInput, RevocationDocument>) {
         let answer = Self.document(entry, isFinal: true)
         do throws(Refusal) {
-            try store.revoke(entry) { call.reply(answer, isNew: true, audit: AuditEntry(detail: key, tenant: entry.tenant), after: $0) }
+            try store.revoke(entry) { call.reply(answer, isNew: true, audit: AuditEntry(detail: key, subject: key), after: $0) }
         } catch {
             call.refuse(error)
         }

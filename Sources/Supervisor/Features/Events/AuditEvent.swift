@@ -9,7 +9,7 @@ extension EventDocument {
         self.init(at: time, number: number)
         kind = .changed
         cause = entry.action
-        subject = Self.shortened([entry.tenant, entry.object].first { !$0.isEmpty } ?? node, to: 256)
+        subject = Self.shortened([entry.subject, entry.tenant, entry.object].first { !$0.isEmpty } ?? node, to: 256)
         var author = caller.author ?? ""
         if let maker = caller.keyMaker { author += " (made by \(maker))" }
         if !caller.address.isEmpty { author += " from \(caller.address)" }

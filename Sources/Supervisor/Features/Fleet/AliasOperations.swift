@@ -43,6 +43,6 @@ struct AliasOperations: OperationSource {
     }
 
     private static func auditEntry(_ key: String, _ alias: String) -> AuditEntry {
-        AuditEntry(object: NameSearch.ownName(key), detail: "\(key): \(alias)", tenant: NameSearch.tenant(key))
+        AuditEntry(object: NameSearch.ownName(key), detail: "\(key): \(alias)", subject: key)
     }
 }

@@ -177,7 +177,7 @@ struct DeviceOperations: OperationSource, AgentDirectory {
             let nodes = NodesDocument(
                 confirmed: answers.filter(\.value.isEmpty).keys.sorted(),
                 failure: (failures.first ?? problems.first).map { "node \($0.key) may still list it: \($0.value)" })
-            call.reply(audit: AuditEntry(detail: key), at: nodes)
+            call.reply(audit: AuditEntry(detail: key, subject: key), at: nodes)
         }
     }
 }
