@@ -81,7 +81,7 @@ final class Disconnector {
         _ = endClients(Self.forbidden) { connection in
             let request = connection.request
             if request.userLogin?.isStillValid(at: request.target, authentications) == false { return true }
-            return request.visit?.visitor.map(authentications.users.hasEndedSession) == true
+            return request.visit?.visitor?.hasEnded(in: authentications.users) == true
         }
     }
 

@@ -75,12 +75,6 @@ final class UserDirectory {
         return OwnerName.isCovered(word, by: closedToFleets)
     }
 
-    /// Whether a user with the visitor's address was revoked or reset after the login.
-    func hasEndedSession(of visitor: Visitor) -> Bool {
-        guard logins.hasEndings, let login = visitor.login else { return false }
-        return logins.hasEndedSession(of: visitor.address, began: login.began)
-    }
-
     func access(of token: TokenMarks) -> UserAccess? { table.access(of: token) }
 
     /// Gives a verified token the permissions of its user.

@@ -43,7 +43,8 @@ final class TokenStatus {
     }
 
     private static func filter(of head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) -> String {
-        let query = BrowserRequest.text(bytes, head.originTarget.dropFirst(searchTarget.utf8CodeUnitCount))
+        let place = head.originTarget.dropFirst(searchTarget.utf8CodeUnitCount)
+        let query = String(decoding: [UInt8](copying: bytes.extracting(place)), as: UTF8.self)
         guard let filter = PercentText.decode(query), StatusFilter.problem(of: filter) == nil else {
             throw HTTPError(status: 400, reason: "search is not a part of an endpoint's name")
         }

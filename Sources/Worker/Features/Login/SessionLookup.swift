@@ -47,7 +47,7 @@ struct SessionLookup {
 
     private func open(_ cookie: Range<Int>, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Session? {
         guard let session = keys.session(in: bytes.extracting(cookie), now: SystemClock.unixSeconds),
-            BrowserRequest.hasHost(session.host, head, bytes), !port.authentications.users.hasEndedSession(of: session.visitor)
+            BrowserRequest.hasHost(session.host, head, bytes), !session.visitor.hasEnded(in: port.authentications.users)
         else { return nil }
         return session
     }

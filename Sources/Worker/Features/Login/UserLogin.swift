@@ -26,7 +26,7 @@ final class UserLogin {
         guard let endpoint = target.endpoint, let keys = all.visitors.login else { return nil }
         // A tenant's rule can choose another provider, which could assert any address.
         guard visitor.login?.provider == keys.mark(ofProvider: nil), keys.vouches(for: visitor) else { return nil }
-        if visitor.isRevoked(all.revoked, tenant: endpoint.tenant) || all.users.hasEndedSession(of: visitor) { return nil }
+        if visitor.isRevoked(all.revoked, tenant: endpoint.tenant) || visitor.hasEnded(in: all.users) { return nil }
         return all.users.logins.user(
             with: visitor.address, reaching: endpoint.ownBytes, tenantID: target.tenant?.ownerID, revoked: all.revoked,
             now: SystemClock.unixSeconds)

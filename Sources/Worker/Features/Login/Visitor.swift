@@ -37,6 +37,12 @@ final class Visitor {
         return (exact + [TokenDigest.address(Array(name.utf8))].compactMap(\.self)).map { TokenMarks(subject: $0) }
     }()
 
+    /// Whether a user with this address was revoked or reset after the login.
+    func hasEnded(in users: UserDirectory) -> Bool {
+        guard users.logins.hasEndings, let login else { return false }
+        return users.logins.hasEndedSession(of: address, began: login.began)
+    }
+
     /// The list may name the address in any case, or the provider's subject as `sub`.
     func isRevoked(_ revoked: RevokedTokens, tenant: [UInt8]) -> Bool {
         !revoked.isEmpty && marks.contains { revoked.contains($0, tenant: tenant) }
