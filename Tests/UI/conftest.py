@@ -23,6 +23,10 @@ from programs import BIN, SLOW, Node, Program           # noqa: E402
 ENDPOINTS = ["billing", "checkout", "grafana", "home-assistant", "search"]
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "needs: used by helpers that the system tests share")
+
+
 def pytest_addoption(parser):
     parser.addoption("--screenshots", metavar="FOLDER", help="also make the pictures of the documents, in this folder")
 
