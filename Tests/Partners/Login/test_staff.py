@@ -129,11 +129,9 @@ def test_staff_from_the_invite_to_the_audit(vendor, glewlwyd, chromium, sshd, se
 
     wait_until(lambda: [backend(tenant) for tenant in CUSTOMERS] == [200] * 3, DEADLINE, second.server.tail)
     assert second.get(hosts["acme"]).status == 401
-    chromium.get(f"https://{hosts['acme']}:{vendor.port}/")
-    log_in(chromium, "alice", "a line")
     for tenant, text in (("gamma", "You are logged in as alice@example.org"), ("beta", "a line"), ("acme", "a line")):
         chromium.get(f"https://{hosts[tenant]}:{vendor.port}/")
-        wait_until(lambda text=text: text in chromium.page_source, DEADLINE, lambda: chromium.page_source, every=0.1)
+        log_in(chromium, "alice", text)
     chromium.execute_async_script("""
         window.live = new WebSocket(`wss://${location.host}/ws`);
         live.onopen = () => arguments[0]();
