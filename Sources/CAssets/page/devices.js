@@ -72,7 +72,7 @@ function history(device) {
     { name: "Latest events", path: "events", detail: eventDetail },
     session.mayChange && { name: "Latest visits", path: "visits", detail: (row) => row.detail },
   ].filter(Boolean);
-  const box = element("div", { id: "device-history" });
+  const box = element("div", { id: "device-history", className: "cards" });
   function show({ name, path, detail }) {
     // A late answer for the other list finds its place gone.
     const place = element("p", { className: "hint" }, "Loading…");
