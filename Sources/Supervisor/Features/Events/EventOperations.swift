@@ -43,7 +43,7 @@ struct EventOperations: OperationSource {
 
     private func page(_ result: HistoryQuery.Result, about subject: String) -> EventPage {
         var watched = WatchedTime()
-        for head in result.heads { watched.add(JSONValue(document: head) ?? .null) }
+        for head in result.heads { watched.add((try? JSONValue.parse(head.span)) ?? JSONValue.null) }
         var page = EventPage()
         page.items = result.lines.lines.compactMap(result.lines.event)
         for index in page.items.indices { page.items[index].alias = parts.aliases.aliasName(of: page.items[index].subject) }
