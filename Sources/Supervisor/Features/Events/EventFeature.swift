@@ -191,6 +191,7 @@ final class EventFeature: NodeFeature, OperationSource {
 
     func pause(_ scope: PauseScope) {
         sender.isPaused = scope != .nothing
+        visits.hurry(scope != .nothing)
         if scope != .everything { lastNewsDeadline = nil }
         guard scope == .everything, lastNewsDeadline == nil else { return }
         lastNewsDeadline = parts.loop.now + .milliseconds(500)
@@ -199,7 +200,7 @@ final class EventFeature: NodeFeature, OperationSource {
     }
 
     var unfinishedWork: UnfinishedWork? {
-        if let lastNewsDeadline, parts.loop.now < lastNewsDeadline, peers.isBusy { return .brief }
+        if let lastNewsDeadline, parts.loop.now < lastNewsDeadline, peers.isBusy || visits.isCopying { return .brief }
         return sender.isSending ? .brief : nil
     }
 

@@ -34,6 +34,12 @@ final class VisitCopier {
 
     func stop() { timer.cancel() }
 
+    /// Whether some node still lacks lines. An upgrade waits for them briefly, because its exec would lose them.
+    var isBusy: Bool { peers.values.contains { $0.isSending || !$0.backlog.bytes.isEmpty } }
+
+    /// While it is set, no line waits for company.
+    var isHurried = false { didSet { if isHurried { flush() } } }
+
     func copy(_ lines: [UInt8]) {
         for node in parts.records.peers {
             peers[node, default: Peer()].backlog.bytes += lines
@@ -49,7 +55,8 @@ final class VisitCopier {
     }
 
     private func sendSoon(to node: String) {
-        if peers[node]?.backlog.bytes.count ?? 0 >= Self.batchBytes { return send(to: node) }
+        let waiting = peers[node]?.backlog.bytes.count ?? 0
+        if waiting >= (isHurried ? 1 : Self.batchBytes) { return send(to: node) }
         if !timer.isScheduled { timer.schedule(after: Self.pause) }
     }
 

@@ -70,6 +70,11 @@ final class VisitHistory {
         store.stop()
     }
 
+    var isCopying: Bool { copier.isBusy }
+
+    /// Set it while an upgrade waits.
+    func hurry(_ isHurried: Bool) { copier.isHurried = isHurried }
+
     func peersChanged() { fetcher.review(at: .now) }
 
     func take(_ reports: [VisitReport]) {
