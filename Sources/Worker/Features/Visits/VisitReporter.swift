@@ -92,6 +92,8 @@ final class VisitReporter {
     private let log: Logger
     private let supervisor: SupervisorLink
     private var entries: [Key: Entry] = [:]
+    /// Each HTTP/2 stream has a mark of its own, and those of one page load arrive together.
+    private var latest: Entry?
     private var unsent: [VisitReport] = []
     private var nextSend = Instant(nanoseconds: 0)
     private var lossWarning = WarningLimit()
@@ -109,8 +111,14 @@ final class VisitReporter {
     }
 
     /// Nil if the visitor has no name.
-    fileprivate func entry(for key: Key, of request: RequestPhases) -> Entry? {
-        if let known = entries[key] { return known }
+    fileprivate func entry(for key: Key, of request: borrowing RequestPhases) -> Entry? {
+        if let latest, latest.isListed, latest.key == key { return latest }
+        latest = entries[key] ?? newEntry(for: key, of: request)
+        return latest
+    }
+
+    @inline(never)
+    private func newEntry(for key: Key, of request: borrowing RequestPhases) -> Entry? {
         guard let endpoint = request.target.endpoint, let visitor = request.principal?.text else { return nil }
         let report = VisitReport(visitor: visitor, endpoint: endpoint.name, address: request.address?.description ?? "unknown")
         return resume(Entry(key, endpoint, report))
@@ -136,6 +144,7 @@ final class VisitReporter {
 
     /// Forgets the visits that nobody has used since their last report.
     private func reportUses(keepsEntries: Bool) {
+        latest = nil
         entries = entries.filter { _, entry in
             let wasUsed = entry.lastUse > entry.reportedUse
             if wasUsed { report(entry) }
