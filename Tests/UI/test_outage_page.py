@@ -12,6 +12,7 @@ import pytest
 from forms import assert_fits, expect
 
 from support.api import admin_of
+from support.domain import DEADLINE
 from support.events import call, gateway, wait_event  # noqa: F401
 from support.ports import free_port
 
@@ -99,7 +100,9 @@ def test_counts_durations_and_rates_agree(gateway, browser):
     far.server.kill()
     open_page(browser, api)
     with light_traffic(near, "web.acme", "api.acme"):
-        start = datetime.fromisoformat(wait_event(near, "acme/web", "offline")["time"].replace("Z", "+00:00"))
+        # A node that has lost all others waits half a minute before it judges.
+        outage = wait_event(near, "acme/web", "offline", timeout=40 + DEADLINE)
+        start = datetime.fromisoformat(outage["time"].replace("Z", "+00:00"))
         # After a minute, gossip forgets the node. The outage must not start again then.
         time.sleep(max(0, start.timestamp() + 70 - time.time()))
         assert_header_counts_banners(browser)
