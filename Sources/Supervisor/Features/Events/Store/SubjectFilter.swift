@@ -31,6 +31,8 @@ struct SubjectFilter: Sendable {
     func matches(share: Range<Int>, subject: Range<Int>, in lines: EventLines) -> Bool {
         if name.isEmpty || lines.has(name, at: subject) { return true }
         if let realName, lines.has(realName, at: subject) { return true }
+        // A change is stored without an owner.
+        if lines.bytes[subject].starts(with: tenant) { return true }
         if let devicePrefix, lines.bytes[subject].starts(with: devicePrefix) { return true }
         let (owner, visitor) = Self.splitWord(share, in: lines)
         if lines.has(name, at: owner) || lines.has(tenant, at: owner) || lines.has(name, at: visitor) { return true }
