@@ -100,7 +100,7 @@ def test_counts_durations_and_rates_agree(gateway, browser):
     far.server.kill()
     open_page(browser, api)
     with light_traffic(near, "web.acme", "api.acme"):
-        # A node that has lost all others waits half a minute before it judges.
+        # A node that has lost all others may wait half a minute before it judges.
         outage = wait_event(near, "acme/web", "offline", timeout=40 + DEADLINE)
         start = datetime.fromisoformat(outage["time"].replace("Z", "+00:00"))
         # After a minute, gossip forgets the node. The outage must not start again then.
