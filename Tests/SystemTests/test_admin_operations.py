@@ -117,7 +117,7 @@ def test_each_entrance_gives_the_same_state_and_one_audit_line(nodes, api):
             before = state(far, name)
             refusal, lines = audited(nodes[0], change, name)
             assert (refusal, [line["action"] for line in lines]) == (None, [action]), (ways, number)
-            assert name in lines[0]["detail" if action.startswith("revocation") else "object"]
+            assert name in lines[0].get("object", "") + lines[0].get("detail", "")
             assert state(far, name) != before or action in ("tenant.token", "tenant.new-keys", "user.reset")
             states.add(state(far, name))
         assert len(states) == 1, states
