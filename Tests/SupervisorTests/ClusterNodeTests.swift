@@ -98,9 +98,10 @@ private func member(_ loop: Loop, _ config: ServerConfig) throws -> Node {
         here.lifecycle.isFrozen = false
         there.cluster?.reconfigure(try config("b", admin: "no-such-host.invalid:5"))
         #expect(loop.turn { here.cluster?.known["b"]?.adminAddress == "no-such-host.invalid:5" })
+        relay.pause(.everything)
         here.dials.dialAdmin(link, 4, "b", otherwise: relay)
-        // The relay takes over, and gives the worker a socket.
-        #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow, 0] })
+        // The relay takes over. During an upgrade it takes no request.
+        #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow, DialCode.notNow] })
         link.close()
         withExtendedLifetime((here, there, owner)) {}
     }

@@ -141,7 +141,9 @@ def test_damage_is_reported_until_the_operator_has_seen_it(server, damage):
     server.setup.disconnect()
     assert server.node.stop() == 0
     damaged = {}
-    (server.state / "server.lock").unlink()
+    # These hold nothing that could be lost.
+    for name in "server.lock", "format":
+        (server.state / name).unlink()
     for file in filter(Path.is_file, server.state.iterdir()):
         old = file.read_bytes()
         damaged[file.name] = {"empty": b"", "zeroed": bytes(len(old)), "a line less": b"".join(old.splitlines(keepends=True)[:-1])}[damage]
