@@ -184,7 +184,7 @@ def test_piko_rules_sets_affinity_beside_the_guards(joined, program, replicas): 
     def is_sticky():
         return len(roam(Client(1, {}), nodes)) == 1
 
-    assert "affinity of ada-web is now cookie" in succeeds("rules", "add", "ada-web", "--affinity", "cookie", "-o", "table", *control)
+    assert "is now: no guard (affinity: cookie)" in succeeds("rules", "add", "ada-web", "--affinity", "cookie", "-o", "table", *control)
     wait_until(is_sticky, DEADLINE, "affinity")
     succeeds("rules", "add", "ada-*", "--affinity", "off", *control)
     succeeds("rules", "add", "ada-web", "--allow-ip", "127.0.0.0/8", *control)
