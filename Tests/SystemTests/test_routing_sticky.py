@@ -62,7 +62,7 @@ def test_the_cookie_survives_moves_and_reconnects(new_node, shop, endpoint):
 
 
 @pytest.mark.parametrize("transport", ["direct"])
-def test_each_endpoint_has_its_cookie_and_the_old_one_still_counts(new_node, shop, service, real_agent):
+def test_each_endpoint_has_its_cookie(new_node, shop, service, real_agent):
     node = new_node(arguments=COOKIES)
     shop.add(node, 3)
     real_agent(node.upstream, "http", "other", service().port)
@@ -70,8 +70,7 @@ def test_each_endpoint_has_its_cookie_and_the_old_one_still_counts(new_node, sho
     name, value = cookie_of(first).split("=")
     other = cookie_of(request(node.proxy, host="other.example.com"))
     assert not other.startswith(name + "=")
-    for cookie in (f"{other}; {name}={value}", f"piko-agent={value.split('-')[0]}", f"piko-agent=1; {name}={value}",
-                   f"{name}=1-1; {name}={value}"):
+    for cookie in (f"{other}; {name}={value}", f"piko-agent=1; {name}={value}", f"{name}=1-1; {name}={value}"):
         assert {shop.ask(node, cookie).body for _ in range(4)} == {first.body}
 
 

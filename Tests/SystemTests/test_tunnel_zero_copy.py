@@ -307,7 +307,7 @@ def assert_stays_in_tls(agent, port):
         with greeted(connect(port)) as client:
             assert echoes(client)
     (warning,) = agent.logged(NO_EFFECT)
-    assert "terminates TLS, or the server is older" in warning["reason"]
+    assert "terminates TLS, or the server does not offer it" in warning["reason"]
     assert not agent.logged("connection opened", zero_copy=True)
 
 
