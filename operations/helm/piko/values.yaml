@@ -270,7 +270,7 @@ gateway:
 # left for saying goodbye to the cluster, and the rest is the server's grace_period, in which requests that run may finish.
 terminationGracePeriodSeconds: 60
 
-# -- What a node asks for. Memory grows with connections and tunnels: docs/limits.md says how much each takes.
+# -- What a node asks for. Memory grows with connections and tunnels: docs/tuning.md says how much each takes.
 resources:
   requests:
     cpu: 500m
