@@ -104,7 +104,7 @@ def test_the_libraries_say_that_they_stop(clusters, library, replicas, tmp_path,
         # The note comes before the client has its answer, and so before it has a session to stop.
         if kind == "python":
             assert request(node.proxy, host=f"{ENDPOINT}.example.com").status == 200
-            application.send_signal(signal.SIGINT)
+            application.send_signal(signal.SIGTERM)
         else:
             application.tell("cancel")
         wait_until(lambda: listener_notes(node, node, "stopped"), DEADLINE, "its stop")
