@@ -185,8 +185,11 @@ def test_a_devices_name_and_alias_find_all_its_endpoints(gateway, tmp_path):
     wait_visit(node, "token nightshift")
     succeeds("fleet", "name", device, "berlin-1", "--tenant-id", "acme", *node.control)
     for name in device, "berlin-1", "berlin-1-web":
-        for listed in visits(node, f"acme/{name}"), events(node, f"acme/{name}"):
-            assert [(one["subject"], one["alias"]) for one in listed] == [(f"acme/{endpoint}", "acme/berlin-1-web")]
+        of_endpoint = [(f"acme/{endpoint}", "acme/berlin-1-web")]
+        # The change of the alias is an event of the device itself.
+        of_device = [] if name.endswith("-web") else [(f"acme/{device}", "acme/berlin-1")]
+        assert [(one["subject"], one["alias"]) for one in visits(node, f"acme/{name}")] == of_endpoint
+        assert [(one["subject"], one["alias"]) for one in events(node, f"acme/{name}")] == of_endpoint + of_device
     for flags in [], ["--visits"], ["--open"]:
         assert "acme/berlin-1-web" in succeeds("events", "acme/berlin-1", *flags, "--output", "table", *node.control)
 
