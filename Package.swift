@@ -37,7 +37,10 @@ let swiftSettings: [SwiftSetting] = testSettings + [
 
 /// Modules that do little for each request are compiled for size, which also takes less time.
 func settings(_ folder: String) -> [SwiftSetting] {
-    let cold = ["Documents", "NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor", "Kubernetes"]
+    let cold = [
+        "Documents", "NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor",
+        "Kubernetes", "FeatureSeam",
+    ]
     return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
 
@@ -155,13 +158,21 @@ let package = Package(
                 "Text", "Transport", "Tunnels", "Wire",
             ]),
 
+        // The supervisor's seam, and the features that see nothing else of it.
+        library(
+            "FeatureSeam",
+            [
+                "Base", "Config", "Control", "Crypto", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState",
+                "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+            ]),
+
         // The library for applications, and the programs.
         library("Piko", ["Base", "Config", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Tunnels"]),
         program(
             "Supervisor",
             [
-                "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory",
-                "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+                "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet", "Gossip", "HelperJobs",
+                "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
             ]),
         program(
             "Worker",
@@ -220,9 +231,9 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Agent", "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON",
-                "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
-                "Text",
+                "Agent", "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet", "Gossip",
+                "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor",
+                "Telemetry", "TestKit", "Text",
             ]),
         tests(
             "WorkerTests",

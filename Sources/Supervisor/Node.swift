@@ -6,6 +6,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoGossip
 import PikoMemory
 import PikoReactor

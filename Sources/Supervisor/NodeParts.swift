@@ -2,6 +2,7 @@
 
 import PikoControl
 import PikoConfig
+import PikoFeatureSeam
 import PikoNodeState
 import PikoReactor
 import PikoServerSettings

@@ -5,17 +5,12 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import Glibc
+import PikoFeatureSeam
 import PikoMemory
 import PikoNodeState
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
-
-/// Why a node can't start, as a line for people.
-struct StartError: Error, CustomStringConvertible {
-    var description: String
-    init(_ description: String) { self.description = description }
-}
 
 /// Starts and runs a node.
 enum NodeStart {

@@ -1,6 +1,7 @@
 // Gathers the facts for `ServingState`, and applies its decision to the ports, the workers and the cluster.
 
 import PikoControl
+import PikoFeatureSeam
 import PikoGossip
 import PikoReactor
 import PikoTelemetry

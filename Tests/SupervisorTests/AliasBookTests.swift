@@ -2,6 +2,7 @@
 
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 
 @Suite struct AliasBookTests {

@@ -4,6 +4,7 @@ import PikoHelperJobs
 import PikoTestKit
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoReactor
 @testable import PikoSupervisor
 

@@ -7,6 +7,7 @@ import PikoNodeState
 import PikoReactor
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 
 @Suite struct MemberTests {

@@ -8,6 +8,7 @@ import PikoOwners
 import PikoRecords
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 
 /// A node's records, users and audit log.

@@ -10,6 +10,7 @@ import PikoTelemetry
 import PikoTestKit
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoOwners
 @testable import PikoSupervisor
 

@@ -8,6 +8,7 @@ import PikoTelemetry
 import PikoTestKit
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 @testable import PikoServerSettings
 

@@ -4,6 +4,7 @@
 import PikoTestKit
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 
 private struct ModelNode {

@@ -10,6 +10,7 @@ import PikoReactor
 import PikoTelemetry
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 @testable import PikoServerSettings
 

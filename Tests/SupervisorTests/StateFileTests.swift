@@ -7,6 +7,7 @@ import PikoTelemetry
 import PikoTestKit
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 
 private final class NoSink: LogSink {

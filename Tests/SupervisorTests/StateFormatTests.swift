@@ -4,6 +4,7 @@ import PikoGossip
 import PikoOwners
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoServerSettings
 @testable import PikoSupervisor
 

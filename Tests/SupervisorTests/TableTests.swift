@@ -6,6 +6,7 @@ import PikoControl
 import PikoReactor
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 @testable import PikoServerSettings
 

@@ -8,6 +8,7 @@ import PikoReactor
 import PikoTelemetry
 import Testing
 
+@testable import PikoFeatureSeam
 @testable import PikoSupervisor
 @testable import PikoServerSettings
 

@@ -70,7 +70,8 @@ enum Tree {
         "Owners": ["Migrations", "Documents", "Records", "Gossip", "ServerSettings", "Authentication", "Reactor", "Crypto", "Config", "JSON", "Base"],
         "Helpers": ["HelperJobs", "ServerSettings", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "JSON", "Memory", "Base"],
         "Piko": ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"],
-        "Supervisor": ["Migrations", "Documents", "NodeState", "Owners", "Records", "Fleet", "HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
+        "FeatureSeam": ["Base", "Config", "Control", "Crypto", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry"],
+        "Supervisor": ["FeatureSeam", "Migrations", "Documents", "NodeState", "Owners", "Records", "Fleet", "HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
         "Worker": ["Documents", "Datagrams", "Fleet", "HelperJobs", "ServerSettings", "JSON", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "Agent": ["Datagrams", "Fleet", "JSON", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "AgentEntry": ["Agent"],
@@ -85,6 +86,7 @@ enum Tree {
         "Memory": ["Synchronization"], "ServerSettings": ["Synchronization"],
         "Reactor": ["Glibc", "Synchronization"],
         "Tunnels": ["Glibc"], "Helpers": ["Glibc"], "Piko": ["Glibc", "Synchronization"], "Kubernetes": ["Glibc"],
+        "FeatureSeam": ["Glibc", "Synchronization"],
         "Supervisor": ["Glibc", "Synchronization"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
     ]
 

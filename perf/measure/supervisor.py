@@ -18,7 +18,7 @@ from .systems import Bench
 PERIOD_SECONDS = 10
 # These accept connections, pass them on, and handle the workers' messages. Housekeeping would hide the cost of a small load.
 HANDLERS = (r"13AcceptingPort\w+C8accepted\w+F", "20ConnectionDispatcherC3runyyF", r"10WorkerLinkC7message\w+ztF")
-IN_HANDLERS = rf"\ncfn=\$s14PikoSupervisor(?:{'|'.join(HANDLERS)})\ncalls=.*\n\S+ (\d+)"
+IN_HANDLERS = rf"\ncfn=\$s(?:14PikoSupervisor|15PikoFeatureSeam)(?:{'|'.join(HANDLERS)})\ncalls=.*\n\S+ (\d+)"
 IN_TOTAL = r"\nsummary: (\d+)"
 
 

@@ -1,6 +1,7 @@
 // Keeps each worker's `AdminKeyFilter` up to date.
 
 import PikoControl
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoReactor
 import PikoRecords

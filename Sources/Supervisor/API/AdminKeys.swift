@@ -7,6 +7,7 @@ import PikoBase
 import PikoControl
 import PikoCrypto
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

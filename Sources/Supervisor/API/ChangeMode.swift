@@ -2,6 +2,7 @@
 
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 
 enum ChangeMode {
     case write, dryRun

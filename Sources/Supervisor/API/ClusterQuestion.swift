@@ -1,6 +1,7 @@
 // Asks several supervisors the same question, and collects their answers.
 
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 
 /// One kind of question, which this node also answers.

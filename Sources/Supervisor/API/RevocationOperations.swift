@@ -3,6 +3,7 @@
 import PikoAuthentication
 import PikoConfig
 import PikoDocuments
+import PikoFeatureSeam
 import PikoOwners
 import PikoRecords
 import PikoServerSettings

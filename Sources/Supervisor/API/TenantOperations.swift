@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoConfig
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

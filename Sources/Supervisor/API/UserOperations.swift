@@ -3,6 +3,7 @@
 import PikoAuthentication
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoOwners

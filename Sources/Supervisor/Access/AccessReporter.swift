@@ -5,6 +5,7 @@
 import PikoAuthentication
 import PikoBase
 import PikoDocuments
+import PikoFeatureSeam
 import PikoOwners
 import PikoReactor
 import PikoServerSettings

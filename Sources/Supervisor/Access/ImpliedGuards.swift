@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoServerSettings
 import PikoTelemetry
 

@@ -4,6 +4,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 import PikoOwners
 import PikoRecords

@@ -5,6 +5,7 @@
 
 import PikoBase
 import PikoControl
+import PikoFeatureSeam
 import PikoMemory
 import PikoReactor
 import PikoRecords

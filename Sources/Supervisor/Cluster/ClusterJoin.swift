@@ -6,6 +6,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoGossip
 import PikoReactor
 import PikoServerSettings

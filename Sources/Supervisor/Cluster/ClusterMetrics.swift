@@ -1,5 +1,6 @@
 // The metrics of gossip and of the cluster's members.
 
+import PikoFeatureSeam
 import PikoGossip
 import PikoMemory
 import PikoTelemetry

@@ -4,6 +4,7 @@
 import PikoBase
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoGossip
 import PikoJSON
 import PikoReactor

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoGossip
 import PikoMemory
 import PikoReactor

@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoGossip
 import PikoNodeState
 import PikoReactor

@@ -5,6 +5,7 @@
 
 import PikoBase
 import PikoControl
+import PikoFeatureSeam
 import PikoReactor
 
 /// What is being connected.

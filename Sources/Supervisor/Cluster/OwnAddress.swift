@@ -1,6 +1,7 @@
 // Finds a joined node's address at its start. The result goes into `node.yaml`, so that reloads and commands see the same address.
 
 import PikoConfig
+import PikoFeatureSeam
 import PikoNodeState
 import PikoReactor
 import PikoRecords

@@ -1,6 +1,7 @@
 // Saves the address that a node has found at its start. If the disk is full, the node serves, and tries again.
 
 import PikoConfig
+import PikoFeatureSeam
 import PikoJSON
 import PikoNodeState
 import PikoReactor

@@ -1,6 +1,7 @@
 // The control socket's commands about the node itself.
 
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 

@@ -1,6 +1,7 @@
 // The /status reports of all nodes at the control socket, for an operator whom the admin port refuses.
 
 import PikoControl
+import PikoFeatureSeam
 import PikoJSON
 import PikoRecords
 

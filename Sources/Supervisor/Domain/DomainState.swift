@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoCrypto
+import PikoFeatureSeam
 import PikoNodeState
 import PikoReactor
 import PikoServerSettings

@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoCrypto
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 

@@ -1,6 +1,7 @@
 // Finds nodes that serve `admin.host` to every address, although this node restricts it. The host is shared, but `admin.access` is not.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 import PikoNodeState
 import PikoOwners

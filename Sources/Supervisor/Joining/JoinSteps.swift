@@ -1,6 +1,7 @@
 // Answers the requests with which `piko server join` tests the network before it spends its token.
 
 import PikoConfig
+import PikoFeatureSeam
 import PikoJSON
 import PikoNodeState
 import PikoRecords

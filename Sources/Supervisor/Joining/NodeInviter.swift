@@ -5,6 +5,7 @@ import PikoConfig
 import PikoControl
 import PikoCrypto
 import PikoDocuments
+import PikoFeatureSeam
 import PikoGossip
 import PikoJSON
 import PikoNodeState

@@ -1,6 +1,7 @@
 // Compares the settings in a running node's files with the cluster's. Every function calls the disk, and can run on a thread.
 
 import PikoConfig
+import PikoFeatureSeam
 import PikoNodeState
 import PikoReactor
 import PikoServerSettings

@@ -1,6 +1,7 @@
 // Finds out whether this node's `agents.key` and `clients.key` are the cluster's.
 
 import PikoCrypto
+import PikoFeatureSeam
 import PikoNodeState
 
 /// Compares the files with the digest in the records.

@@ -1,6 +1,7 @@
 // How a node, and a program after its trial run, say which release they are. Pure.
 
 internal import PikoBase
+internal import PikoFeatureSeam
 internal import PikoGossip
 internal import PikoJSON
 internal import PikoText

@@ -1,6 +1,7 @@
 // Compares this node's clock with a few peers' clocks. Nodes whose clocks differ refuse each other's requests, and drop claims early.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoTelemetry
 

@@ -3,6 +3,7 @@
 // Two machines with one ID would displace each other in gossip, and requests for their agents would fail.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoRecords
 import PikoServerSettings

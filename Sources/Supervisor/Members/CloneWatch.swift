@@ -1,6 +1,7 @@
 // Separates two machines with one ID that `CloneCheck` has missed, because they started together or could not reach each other.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoJSON
 import PikoReactor
 import PikoServerSettings

@@ -1,5 +1,6 @@
 // What a node remembers of its own membership over a restart, in `member.json`. Backups leave it out.
 
+import PikoFeatureSeam
 import PikoJSON
 import PikoNodeState
 

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoDocuments
+import PikoFeatureSeam
 import PikoGossip
 import PikoReactor
 import PikoRecords

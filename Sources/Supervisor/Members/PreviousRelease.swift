@@ -6,6 +6,7 @@ internal import PikoBase
 internal import PikoConfig
 internal import PikoControl
 internal import PikoDocuments
+internal import PikoFeatureSeam
 internal import PikoGossip
 internal import PikoNodeState
 internal import PikoRecords
@@ -102,15 +103,10 @@ extension PreviousRelease {
     }
 }
 
-/// Something stored that the previous release would get wrong.
-struct RollbackObstacle {
-    /// What that release does with it. Follows "the other version".
-    let fault: String
-    /// What makes a rollback possible.
-    var cure = "remove that key"
-}
-
 extension Roster {
+    /// The live members that run a release before the previous one.
+    var tooOld: [MemberRecord] { live.map(\.member).filter(\.isTooOld) }
+
     /// Includes the members that are down, because they may return.
     var memberOfEarlierRelease: Entry? { others.first { $0.member.release < .own } }
 

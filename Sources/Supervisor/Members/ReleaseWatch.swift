@@ -1,6 +1,7 @@
 // Keeps earlier releases away from stored settings and records that they would get wrong.
 
 internal import PikoBase
+internal import PikoFeatureSeam
 internal import PikoJSON
 internal import PikoTelemetry
 

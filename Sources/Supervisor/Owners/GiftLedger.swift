@@ -1,6 +1,7 @@
 // Ties each gift to its recipient, and finds the owners that would get another's. A node refuses such an owner, but only if it has the gift:
 // that may be in another node's file, or be applied at the same time.
 
+import PikoFeatureSeam
 import PikoJSON
 import PikoNodeState
 import PikoOwners

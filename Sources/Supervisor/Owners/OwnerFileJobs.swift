@@ -1,5 +1,6 @@
 // The file calls of `OwnerFileWatch`. They run on a thread.
 
+import PikoFeatureSeam
 import PikoOwners
 import PikoReactor
 import PikoServerSettings

@@ -5,6 +5,7 @@ import Glibc
 import PikoBase
 import PikoConfig
 import PikoDocuments
+import PikoFeatureSeam
 import PikoNodeState
 import PikoOwners
 import PikoReactor

@@ -5,6 +5,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoGossip
 import PikoJSON
 import PikoOwners

@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoFleet
 import PikoJSON
 import PikoOwners

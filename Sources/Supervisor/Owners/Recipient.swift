@@ -1,5 +1,6 @@
 // For whom a gift was meant: a route, port, header value or exemption that names an owner (rule 6 of docs/access.md). Does no I/O.
 
+import PikoFeatureSeam
 import PikoJSON
 import PikoRecords
 import PikoServerSettings

@@ -8,6 +8,7 @@
 
 import PikoBase
 import PikoControl
+import PikoFeatureSeam
 import PikoMemory
 import PikoReactor
 import PikoTelemetry

@@ -9,23 +9,18 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoCrypto
+import PikoFeatureSeam
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
 
-/// What the files of a configuration hold.
-struct NodeCredentials {
-    var ports: [ListenerKind: TLSServerMaterial] = [:]
-    /// Of `proxy.ports`, by each entry's first port.
-    var tcpPorts: [UInt16: TLSServerMaterial] = [:]
-    /// Towards other nodes; nil: none is spoken to with TLS, or the system has no authorities.
-    var nodes: TLSClientMaterial?
-
+extension NodeCredentials {
     fileprivate static let fileBytesMax = 8 << 20
 
     /// Reads the files, and finds out whether they can be used. Nil: no port speaks TLS.
     init?(reading config: ServerConfig, from snapshot: FileSnapshot? = nil) throws(ConfigError) {
+        self.init()
         func read(_ path: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
             if let snapshot { return try snapshot.read(path, bytesMax: bytesMax) }
             return try FileContents.read(path, bytesMax: bytesMax)

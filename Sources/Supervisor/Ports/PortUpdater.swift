@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry

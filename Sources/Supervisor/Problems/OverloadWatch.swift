@@ -1,6 +1,7 @@
 // Turns the workers' counts of overload into the problem `overloaded`.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoTelemetry
 

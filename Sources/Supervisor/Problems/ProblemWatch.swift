@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoMemory
 import PikoReactor
 import PikoServerSettings

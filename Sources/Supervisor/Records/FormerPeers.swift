@@ -1,5 +1,6 @@
 // The addresses that a node has stored before members had records. It joins them until it has pulled from a peer.
 
+internal import PikoFeatureSeam
 internal import PikoMigrations
 internal import PikoReactor
 

@@ -3,6 +3,7 @@
 // Like a `StateFile`, it merges any file at its path that this run has not written, and keeps a copy of a damaged one.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoNodeState
 import PikoReactor
 import PikoRecords

@@ -1,6 +1,7 @@
 // The node's records, as features read and write them. See docs/dev/records.md.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoOwners
 import PikoReactor
 import PikoRecords

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoGossip
 import PikoJSON
 import PikoNodeState

@@ -1,6 +1,7 @@
 // The node's records key: reads its file, and gives a running cluster its first one. See docs/security.md.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoRecords
 import PikoServerSettings

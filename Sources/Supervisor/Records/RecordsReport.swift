@@ -1,6 +1,7 @@
 // What operators see of the records: a status route, problems and metrics. None of it shows a name or a value.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoJSON
 import PikoRecords
 import PikoTelemetry

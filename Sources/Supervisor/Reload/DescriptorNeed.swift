@@ -2,6 +2,7 @@
 // way back needs as many, so a takeover that lacks them would end the node.
 
 import PikoConfig
+import PikoFeatureSeam
 import PikoServerSettings
 
 /// The descriptors of the supervisor at the peak of a takeover.

@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 
@@ -69,10 +70,6 @@ final class GenerationSetup {
 }
 
 extension ServerConfig {
-    /// Where the state is kept that survives a restart; empty: nowhere.
-    var stateFolder: String { server.stateFolder(environment: Self.environment) }
-    private static let environment = ProgramEnvironment.variables
-
     /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
     var differing: [(String, String)] {
         let defaults = Dictionary(ServerConfig().flattened) { first, _ in first }

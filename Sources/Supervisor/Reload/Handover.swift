@@ -7,6 +7,7 @@ import Glibc
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoMemory
 import PikoReactor
 import PikoTelemetry

@@ -4,6 +4,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoJSON
 import PikoNodeState
 import PikoReactor

@@ -2,6 +2,7 @@
 // That is the features' work, and running disconnects, which would get the upgrade's answer.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoTelemetry
 

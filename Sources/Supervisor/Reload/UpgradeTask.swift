@@ -1,6 +1,7 @@
 // The trial run before an upgrade, seen from the running supervisor.
 
 import PikoConfig
+import PikoFeatureSeam
 import PikoJSON
 import PikoMemory
 import PikoReactor

@@ -4,6 +4,7 @@
 
 import PikoBase
 import PikoControl
+import PikoFeatureSeam
 import PikoGossip
 import PikoReactor
 

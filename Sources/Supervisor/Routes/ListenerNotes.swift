@@ -5,6 +5,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoGossip
 import PikoMemory
 import PikoReactor

@@ -5,6 +5,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoJSON
 import PikoReactor
 

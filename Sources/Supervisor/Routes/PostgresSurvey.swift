@@ -5,6 +5,7 @@
 import PikoBase
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 import PikoReactor
 import PikoRecords

@@ -4,6 +4,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry

@@ -3,6 +3,7 @@
 
 import PikoConfig
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 import PikoNodeState
 import PikoReactor

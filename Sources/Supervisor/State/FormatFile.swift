@@ -1,5 +1,6 @@
 // Notes in the state folder which releases may open it.
 
+internal import PikoFeatureSeam
 internal import PikoMigrations
 
 /// Keeps the file `format`, also on a volume that is mounted late.

@@ -2,6 +2,7 @@
 // For that, each node tells the others of its files.
 
 import PikoControl
+import PikoFeatureSeam
 import PikoGossip
 import PikoJSON
 import PikoReactor

@@ -1,6 +1,7 @@
 // Writes the records of `TenantSuccession`, and knows which owners are closed.
 
 import PikoControl
+import PikoFeatureSeam
 import PikoFleet
 import PikoJSON
 import PikoOwners

@@ -4,6 +4,7 @@
 import PikoAuthentication
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoOwners
 import PikoReactor
 import PikoServerSettings

@@ -6,6 +6,7 @@
 import PikoBase
 import PikoConfig
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 import PikoOwners
 import PikoRecords

@@ -3,6 +3,7 @@
 import PikoAuthentication
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoGossip
 internal import PikoMigrations
 import PikoOwners

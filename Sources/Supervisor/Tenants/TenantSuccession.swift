@@ -1,6 +1,7 @@
 // Remembers what a removed tenant had, so that no later tenant of its name gets it (rule 6 of docs/access.md). A file has no ID, so
 // its keys tell: a tenant that returns with the same keys is the same tenant. Does no I/O.
 
+import PikoFeatureSeam
 import PikoJSON
 import PikoRecords
 import PikoServerSettings

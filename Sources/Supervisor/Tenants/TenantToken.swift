@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoCrypto
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoReactor
 import PikoServerSettings

@@ -1,6 +1,7 @@
 // This node's account of usage: fills it from the node's totals, and stores it in the file `usage-sheets`. See docs/dev/usage.md.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoMemory
 import PikoRecords
 import PikoServerSettings

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoCrypto
+import PikoFeatureSeam
 import PikoReactor
 import PikoRecords
 import PikoServerSettings

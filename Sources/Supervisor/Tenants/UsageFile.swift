@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoControl
+import PikoFeatureSeam
 import PikoJSON
 import PikoMemory
 import PikoReactor

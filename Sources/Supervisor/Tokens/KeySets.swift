@@ -7,6 +7,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoMemory
 import PikoReactor

@@ -5,6 +5,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry

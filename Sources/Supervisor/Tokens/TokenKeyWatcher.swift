@@ -1,6 +1,7 @@
 // Passes changes in key files and fetched key sets on to the workers.
 
 import PikoControl
+import PikoFeatureSeam
 import PikoTelemetry
 
 /// Keeps the workers' token keys up to date.

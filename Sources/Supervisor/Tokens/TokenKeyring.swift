@@ -8,6 +8,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoCrypto
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry

@@ -2,6 +2,7 @@
 // stays open until every worker has said that its original agents have left.
 
 import PikoControl
+import PikoFeatureSeam
 
 /// The workers that still have such agents.
 final class DepartureWait {

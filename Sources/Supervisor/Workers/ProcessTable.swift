@@ -4,68 +4,11 @@
 
 import PikoBase
 import PikoControl
+import PikoFeatureSeam
 import PikoReactor
 import PikoTelemetry
 
-/// A living worker.
-final class WorkerProcess {
-    /// The worker's number, never used again.
-    let worker: UInt32
-    /// The configuration and program that it runs with.
-    fileprivate(set) var generation: UInt32
-    /// Its place among the workers of its generation.
-    let place: Int
-    /// Its counter slab.
-    let slab: Int
-    let child: ChildProcess
-    let link: WorkerLink
-    let counters: Counters
-    /// The version of its program.
-    var version = BuildInfo.version
-    /// Connections handed to it.
-    var passed: UInt64 = 0
-    /// Whether it is READY, and so has siblings and hears what changes; until its end.
-    var isLinked = false
-    /// Whether it has sockets to the other workers.
-    var isJoined = false
-    /// Whether it said that nothing is left, when nothing was done about that any more.
-    var hasDrained = false
-    /// Whether it gets new connections: it is of the current generation, and READY.
-    var isServing = false
-    /// Its last answer to a ping, and what was asked last.
-    var ponged: UInt64 = 0
-    var pinged: UInt64 = 0
-    /// When the oldest unanswered ping was sent.
-    var askedAt = Instant(nanoseconds: 0)
-    /// Whether it has left a ping unanswered for a whole interval.
-    var isStalled: Bool { pinged &- ponged >= 2 }
-    /// What the next heartbeat sends it again.
-    var missed: Set<MissedPart> = []
-    /// Kills it, when it is stuck.
-    var burial: CallbackTimer?
-    /// Connections of this turn, by port.
-    var batches = [ConnectionBatch](repeating: ConnectionBatch(), count: ListenerKind.allCases.count)
-
-    init(
-        worker: UInt32, generation: UInt32, place: Int, slab: Int, child: ChildProcess, link: WorkerLink, counters: Counters
-    ) {
-        self.worker = worker
-        self.generation = generation
-        self.place = place
-        self.slab = slab
-        self.child = child
-        self.link = link
-        self.counters = counters
-    }
-
-    /// A worker that is still starting ends, and is replaced. Any other keeps its connections, and gets the part again.
-    func noteMissed(_ part: MissedPart) {
-        if isLinked { missed.insert(part) } else { link.fail("did not get \(part)") }
-    }
-
-    /// A gauge of its own.
-    func gauge(_ gauge: Counter) -> UInt64 { counters.value(gauge) }
-
+extension WorkerProcess {
     var load: WorkerLoad {
         var open: UInt64 = 0
         for port in PortLabel.allCases { open &+= min(counters.value(port.open), UInt64(UInt32.max)) }
@@ -92,12 +35,6 @@ final class WorkerProcess {
         let others = listener == .proxy ? min(counters.openAtTCPPorts, open) : 0
         return min(open - others, UInt64(UInt32.max)) + min(waiting, UInt64(UInt32.max))
     }
-}
-
-/// Connections of one port on their way to one worker.
-struct ConnectionBatch {
-    var descriptors: [Int32] = []
-    var peers: [PeerAddress] = []
 }
 
 /// A program, held open so that a package that is replaced on disk never mixes versions.

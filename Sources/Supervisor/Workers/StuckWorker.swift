@@ -1,6 +1,7 @@
 // What is to be known of a worker that no longer answers, before it is killed: its own stack, which it writes to the log by
 // itself when it can, and what the kernel says of it when it can't.
 
+import PikoFeatureSeam
 import PikoReactor
 import PikoTelemetry
 

@@ -3,6 +3,7 @@
 import PikoConfig
 import PikoControl
 import PikoCrypto
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry

@@ -6,6 +6,7 @@
 // stay who the server is: without capabilities, filtered, and the log says it.
 
 import PikoConfig
+import PikoFeatureSeam
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry

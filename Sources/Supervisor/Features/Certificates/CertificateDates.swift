@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoCrypto
+import PikoFeatureSeam
 import PikoNodeState
 import PikoServerSettings
 import PikoTelemetry

@@ -2,6 +2,7 @@
 
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 import PikoMemory
 import PikoReactor

@@ -3,6 +3,7 @@
 
 import PikoControl
 import PikoCrypto
+import PikoFeatureSeam
 import PikoMemory
 import PikoReactor
 import PikoTelemetry

@@ -6,6 +6,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoCrypto
+import PikoFeatureSeam
 import PikoGossip
 import PikoHelperJobs
 import PikoReactor
@@ -316,9 +317,4 @@ final class CertificateKeeper {
         cache?.schedule.retry()
         planSoon()
     }
-}
-
-extension ServerConfig {
-    /// Nil if there is no place for automatic certificates.
-    var certificateFolder: String? { !acme.storage.isEmpty ? acme.storage : stateFolder.isEmpty ? nil : "\(stateFolder)/acme" }
 }

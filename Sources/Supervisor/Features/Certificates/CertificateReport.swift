@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoServerSettings
 import PikoTelemetry

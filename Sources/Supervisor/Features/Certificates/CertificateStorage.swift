@@ -5,6 +5,7 @@
 
 import PikoConfig
 import PikoCrypto
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

@@ -3,6 +3,7 @@
 import Glibc
 import PikoBase
 import PikoConfig
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

@@ -6,6 +6,7 @@ import Glibc
 import PikoBase
 import PikoConfig
 import PikoCrypto
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoReactor
 import PikoServerSettings
@@ -374,8 +375,4 @@ final class Issuer {
             $0.field("next_attempt", nextAttempt.text)
         }
     }
-}
-
-extension UnixTime {
-    static var now: UnixTime { UnixTime(nanoseconds: SystemClock.unixNanoseconds) }
 }

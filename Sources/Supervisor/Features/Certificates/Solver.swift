@@ -7,6 +7,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoCrypto
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoMemory

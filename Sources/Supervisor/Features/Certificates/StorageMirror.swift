@@ -1,5 +1,6 @@
 // The files of a certificate storage, in memory. The loop reads and changes this copy, and a thread does the same to the disk, in order.
 
+import PikoFeatureSeam
 import PikoReactor
 
 /// Shows each file as it was last fetched or written. A write that fails is taken back.

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 
 extension EventDocument {

@@ -4,6 +4,7 @@
 // A cluster without traffic or problems makes no calls. Each call costs a TLS handshake, so news for all nodes waits for `release`.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

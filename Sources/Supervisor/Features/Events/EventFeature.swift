@@ -5,6 +5,7 @@
 import PikoBase
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoFleet
 import PikoHelperJobs
 import PikoJSON

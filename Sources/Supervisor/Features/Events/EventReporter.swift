@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoMemory

@@ -2,6 +2,7 @@
 
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 
 struct AliasOperations: OperationSource {
     let aliases: AliasRecords

@@ -6,6 +6,7 @@
 import PikoBase
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoGossip
 import PikoJSON
 import PikoOwners

@@ -3,6 +3,7 @@
 // A record has a device's facts and names the node that lists it. While that node is gone, the first live node lists the device instead.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoFleet
 import PikoJSON
 import PikoReactor

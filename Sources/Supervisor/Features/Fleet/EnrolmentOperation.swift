@@ -2,6 +2,7 @@
 
 import PikoAuthentication
 import PikoDocuments
+import PikoFeatureSeam
 import PikoServerSettings
 
 /// Answers the command `fleet-key`.

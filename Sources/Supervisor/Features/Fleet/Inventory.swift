@@ -4,6 +4,7 @@
 // and must not pause for long.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoJSON
 import PikoTelemetry
 import PikoText

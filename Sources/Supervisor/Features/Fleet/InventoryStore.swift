@@ -1,6 +1,7 @@
 // Keeps the inventory up to date from what workers see, stores it in `server.state_dir`, and lists it.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoFleet
 import PikoJSON
 import PikoReactor

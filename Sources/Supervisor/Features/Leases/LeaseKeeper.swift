@@ -6,6 +6,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoGossip
 import PikoJSON
 import PikoOwners

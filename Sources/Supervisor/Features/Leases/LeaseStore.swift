@@ -1,6 +1,7 @@
 // Keeps the node's leases on disk and in gossip.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoGossip
 import PikoOwners
 import PikoReactor

@@ -1,5 +1,6 @@
 // Gives a backup's claims their time again, unless a peer answers. A living cluster knows better who holds each name.
 
+import PikoFeatureSeam
 import PikoGossip
 import PikoNodeState
 import PikoOwners

@@ -1,6 +1,7 @@
 // Visitors' logins as a feature of the node.
 
 import PikoControl
+import PikoFeatureSeam
 
 extension LoginService: NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {

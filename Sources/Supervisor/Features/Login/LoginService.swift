@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoReactor
 import PikoServerSettings

@@ -6,6 +6,7 @@ import PikoAuthentication
 import PikoBase
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 import PikoReactor
 import PikoRecords

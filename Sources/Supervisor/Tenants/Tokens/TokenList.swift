@@ -1,6 +1,7 @@
 // The list of tenants' tokens as a feature of the node: it writes their records, and tells their states.
 
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoOwners

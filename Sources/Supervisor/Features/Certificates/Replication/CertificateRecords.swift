@@ -1,6 +1,7 @@
 // The part of the cluster's records that belongs to automatic certificates, and the calls about it.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoRecords

@@ -3,6 +3,7 @@
 // The folder's files are imported. It keeps the certificates while the records refuse writes.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

@@ -1,6 +1,7 @@
 // Open challenges as records, so that also a node which starts during a validation can answer it.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

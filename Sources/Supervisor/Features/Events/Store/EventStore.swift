@@ -3,6 +3,7 @@
 // Events wait in memory until the disk has them. Without a state folder, or while the disk fails, they stay there.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoNodeState
 import PikoReactor

@@ -4,6 +4,7 @@
 
 import PikoBase
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor

@@ -7,6 +7,7 @@
 import PikoBase
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoHelperJobs
 import PikoReactor
 import PikoTelemetry

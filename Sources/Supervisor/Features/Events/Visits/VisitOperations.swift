@@ -2,6 +2,7 @@
 
 import PikoControl
 import PikoDocuments
+import PikoFeatureSeam
 import PikoJSON
 
 /// A node answers with an empty line, and then the stored lines.

@@ -1,6 +1,7 @@
 // Combines what each node hears from its agents into "all agents report that the service is down". Pure.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoHelperJobs
 
 /// A node repeats its report on each tick, for as long as all of its agents of the endpoint agree.

@@ -1,6 +1,7 @@
 // What the watches need to know about an endpoint: its agents and its owner.
 
 import PikoControl
+import PikoFeatureSeam
 import PikoOwners
 import PikoServerSettings
 
