@@ -39,7 +39,7 @@ let swiftSettings: [SwiftSetting] = testSettings + [
 func settings(_ folder: String) -> [SwiftSetting] {
     let cold = [
         "Documents", "NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor",
-        "Kubernetes", "FeatureSeam",
+        "Kubernetes", "FeatureSeam", "Certificates",
     ]
     return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
@@ -165,14 +165,21 @@ let package = Package(
                 "Base", "Config", "Control", "Crypto", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState",
                 "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
             ]),
+        library(
+            "Certificates",
+            [
+                "Base", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "HelperJobs", "JSON", "Memory", "Migrations",
+                "NodeState", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+            ]),
 
         // The library for applications, and the programs.
         library("Piko", ["Base", "Config", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Tunnels"]),
         program(
             "Supervisor",
             [
-                "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet", "Gossip", "HelperJobs",
-                "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+                "Authentication", "Base", "Certificates", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet", "Gossip",
+                "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry",
+                "Text",
             ]),
         program(
             "Worker",
@@ -231,9 +238,9 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Agent", "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet", "Gossip",
-                "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Supervisor",
-                "Telemetry", "TestKit", "Text",
+                "Agent", "Authentication", "Base", "Certificates", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet",
+                "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings",
+                "Supervisor", "Telemetry", "TestKit", "Text",
             ]),
         tests(
             "WorkerTests",

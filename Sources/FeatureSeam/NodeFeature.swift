@@ -101,6 +101,11 @@ extension NodeFeature {
     package var unfinishedWork: UnfinishedWork? { nil }
 }
 
+extension Problem {
+    /// How long a lost worker, node or file stays in the list.
+    package static let lossMemory = Duration.seconds(900)
+}
+
 extension FeatureUpdate {
     /// Sends the update to each of these workers that understands it.
     package func send(to links: [WorkerLink]) {

@@ -1,9 +1,11 @@
 // One server node. Creates the node's parts, performs the `SupervisorMachine`'s actions and routes the workers' messages.
 //
 // Workers are in Workers/, who serves which endpoint in Routes/, the ports in Ports/, the cluster in Cluster/, changes of configuration and
-// program in Reload/, features in Features/. Everything runs on one loop, and touches no byte of a client or an agent.
+// program in Reload/, features in Features/ or in modules of their own. Everything runs on one loop, and touches no byte of a client or
+// an agent.
 
 import PikoBase
+import PikoCertificates
 import PikoConfig
 import PikoControl
 import PikoFeatureSeam
@@ -34,7 +36,8 @@ final class Node {
     private(set) lazy var pool = WorkerPool(parts, memory, counters: counters, registry: registry, owner: self)
     private lazy var inquiries = Inquiries(loop)
     private lazy var departures = DepartureWait(lifecycle)
-    private(set) lazy var keySets = KeySets(loop, log: log) { [unowned self] in ("\(parts.folder)/piko", processes.confinement.user) }
+    private lazy var featureParts = NodeFeatureParts(parts, lifecycle: lifecycle, registry: registry)
+    private(set) lazy var keySets = KeySets(loop, log: log) { [featureParts] in featureParts.helperProgram }
     private(set) lazy var readiness = Readiness(parts, processes: processes, cluster: currentCluster)
     private(set) lazy var dials = NodeDialer(loop, lifecycle: lifecycle, registry: registry, cluster: currentCluster)
     private lazy var adminRelay = AdminRelay(parts, dispatcher: pool.dispatcher)
@@ -91,7 +94,7 @@ final class Node {
             parts, lifecycle: lifecycle, started: identity.started, reloader: { [unowned self] in reloader }, cluster: currentCluster),
         ownerTable, leases, ownerFiles, presence, owners, guardDemands,
         fleet,
-        CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
+        CertificateFeature(featureParts, claims: leases, counters: counters, region: memory.region),
         sharedSettings, adminRelay, AdminKeyFeed(parts, processes: registry.processes),
         NodeInviter(
             parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, ledger: ledger, disconnects: disconnects,

@@ -3,6 +3,7 @@
 import PikoTestKit
 import Testing
 
+@testable import PikoCertificates
 @testable import PikoSupervisor
 
 @Suite struct CertificateReplicationTests {

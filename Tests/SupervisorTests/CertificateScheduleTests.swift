@@ -7,6 +7,7 @@ import PikoServerSettings
 import PikoTestKit
 import Testing
 
+@testable import PikoCertificates
 @testable import PikoSupervisor
 
 private let start = UnixTime(seconds: 1_800_000_000)

@@ -5,6 +5,7 @@ import PikoReactor
 import PikoTelemetry
 import Testing
 
+@testable import PikoCertificates
 @testable import PikoSupervisor
 
 @Suite struct ProblemTests {

@@ -31,7 +31,7 @@ def transport():
 def socket_commands():
     """The names of all commands, from the rows of the supervisor's operations."""
     names = set()
-    for file in (ROOT / "Sources/Supervisor").rglob("*.swift"):
+    for file in (ROOT / "Sources").rglob("*.swift"):
         text = file.read_text()
         names.update(re.findall(r'(?:Operation\(\s*command: |editor\.operation\(\s*)"([\w-]+)"', text))
         for owner, constant in re.findall(r"Operation\(\s*command: (\w+)\.(\w+)", text):

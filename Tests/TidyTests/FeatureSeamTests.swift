@@ -6,13 +6,12 @@ import Testing
 @Suite struct FeatureSeamTests {
     /// For each folder: its entry points, and the files that may name them. Prefer an event of `NodeFeature` to a new entry.
     private static let seams: [String: [String: Set<String>]] = [
-        "Supervisor/Certificates": ["CertificateFeature": ["Node"]],
         "Supervisor/Events": ["EventFeature": ["Node"]],
         "Supervisor/Login": ["LoginService": ["Node"]],
         "Supervisor/UDP": ["PortLender": ["Node"]],
         "Worker/UDP": ["UDPPorts": ["Worker"]],
         "Supervisor/Fleet": ["FleetFeature": ["Node"]],
-        "Supervisor/Leases": ["LeaseKeeper": ["Node", "OwnerService", "CertificateFeature", "CertificateKeeper"]],
+        "Supervisor/Leases": ["LeaseKeeper": ["Node", "OwnerService"]],
         "Worker/Certificates": [
             "AutomaticCertificates": ["WorkerTLS"], "HTTPChallenge": ["ProxyConnection", "Reception"], "TLSChallenge": ["Reception"],
             "CertificateWaits": ["Reception"], "AddressReport": ["UpstreamConnection", "AgentCalls"],

@@ -71,7 +71,8 @@ enum Tree {
         "Helpers": ["HelperJobs", "ServerSettings", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "JSON", "Memory", "Base"],
         "Piko": ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"],
         "FeatureSeam": ["Base", "Config", "Control", "Crypto", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry"],
-        "Supervisor": ["FeatureSeam", "Migrations", "Documents", "NodeState", "Owners", "Records", "Fleet", "HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
+        "Certificates": ["Base", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Reactor", "Records", "ServerSettings", "Telemetry"],
+        "Supervisor": ["Certificates", "FeatureSeam", "Migrations", "Documents", "NodeState", "Owners", "Records", "Fleet", "HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
         "Worker": ["Documents", "Datagrams", "Fleet", "HelperJobs", "ServerSettings", "JSON", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "Agent": ["Datagrams", "Fleet", "JSON", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "AgentEntry": ["Agent"],
@@ -87,6 +88,7 @@ enum Tree {
         "Reactor": ["Glibc", "Synchronization"],
         "Tunnels": ["Glibc"], "Helpers": ["Glibc"], "Piko": ["Glibc", "Synchronization"], "Kubernetes": ["Glibc"],
         "FeatureSeam": ["Glibc", "Synchronization"],
+        "Certificates": ["Glibc"],
         "Supervisor": ["Glibc", "Synchronization"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
     ]
 

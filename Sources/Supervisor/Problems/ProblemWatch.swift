@@ -29,8 +29,6 @@ final class ProblemWatch {
     /// The problems that are in the log already.
     private var logged: [[String]: Problem.Kind] = [:]
 
-    /// How long a lost worker or node stays in the list.
-    static let lossMemory = Duration.seconds(900)
     private static let mistakesMax = 100
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [
@@ -212,7 +210,7 @@ final class ProblemWatch {
     /// `Membership` reports the nodes that have a record.
     private func lostNodes() -> [Problem] {
         let others = registry.unreachableSince.filter { parts.records.members[$0.key] == nil && !parts.records.isRemoved($0.key) }
-        return others.filter { registry.routes.remote.node($0.key) == nil && now - $0.value < Self.lossMemory }.map {
+        return others.filter { registry.routes.remote.node($0.key) == nil && now - $0.value < Problem.lossMemory }.map {
             Problem(
                 .nodeLost, .warning, of: .node($0.key), since: unixSeconds($0.value),
                 "this node became unreachable and was removed from the cluster; check its machine and network")

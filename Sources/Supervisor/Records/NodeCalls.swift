@@ -1,14 +1,13 @@
 // Encrypted requests between supervisors, on the gossip port. Each call has its own connection, so no state outlives it.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoRecords
 
 /// Calls services at other nodes, and answers their calls.
 final class NodeCalls {
-    typealias Service = (_ request: [UInt8], _ from: String, _ reply: @escaping ([UInt8]) -> Void) -> Void
     typealias GuestService = (_ secret: [UInt8], _ host: String, _ request: [UInt8], _ reply: @escaping ([UInt8]) -> Void) -> Void
-    typealias Completion = (Result<[UInt8], CallFailure>) -> Void
 
     /// The first byte of an answer to a node.
     private enum Status: UInt8 {

@@ -155,7 +155,7 @@ final class Registry {
             routes.remote.setNode(id, status, proxyAddress), let node = routes.remote.node(id)
         else { return }
         unreachableSince[id] = status == .unreachable ? unreachableSince[id] ?? loop.now : nil
-        unreachableSince = unreachableSince.filter { loop.now - $0.value < ProblemWatch.lossMemory }
+        unreachableSince = unreachableSince.filter { loop.now - $0.value < Problem.lossMemory }
         nodesChanged(routes.remote.nodes)
         for process in linked { tell(process.link, node) }
     }

@@ -46,7 +46,7 @@ final class WorkerPool {
     private var fullWarning = WarningLimit()
     private var startWarning = WarningLimit()
     /// Workers that crashed or froze lately, and what happened to the last one.
-    private(set) var losses = Episode(endingAfter: ProblemWatch.lossMemory)
+    private(set) var losses = Episode(endingAfter: Problem.lossMemory)
     private(set) var lastLoss = ""
     /// Parts that workers had to get again lately.
     private(set) var repairs = Episode(endingAfter: .seconds(60))

@@ -373,7 +373,7 @@ final class EventFeature: NodeFeature, OperationSource {
         if !roster.ids(.unreachable).isEmpty { return true }
         // The roster soon forgets a node without a record.
         return registry.unreachableSince.contains { node, since in
-            roster[node] == nil && !parts.records.isRemoved(node) && parts.loop.now - since < ProblemWatch.lossMemory
+            roster[node] == nil && !parts.records.isRemoved(node) && parts.loop.now - since < Problem.lossMemory
         }
     }
 

@@ -554,3 +554,15 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         FeatureUpdate.leases(updates).send(to: workers.map(\.link))
     }
 }
+
+extension LeaseKeeper: FeatureClaims {
+    var localHosts: [(host: String, endpoint: String, token: UInt64)] {
+        facts.local.keys.compactMap { fact in
+            guard case .use(.host(let host)) = fact, let lease = store.book[.host(host)] else { return nil }
+            return (host, lease.endpoint.text, lease.holder)
+        }
+    }
+
+    func isClaimedLocally(host: String) -> Bool { facts.local[.use(.host(host))] != nil }
+    func isHTTP(endpoint: String) -> Bool { facts.kind(of: ExactName(endpoint)) == nil }
+}

@@ -29,7 +29,7 @@ final class RunningJob {
     /// How long other nodes may take to pick up a challenge.
     private static let confirmationTime = Duration.seconds(5)
 
-    init(_ parts: NodeParts, _ solver: Solver, name: String, hook: String) {
+    init(_ parts: any FeatureParts, _ solver: Solver, name: String, hook: String) {
         (loop, log) = (parts.loop, parts.log)
         self.solver = solver
         self.name = name

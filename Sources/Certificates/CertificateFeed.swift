@@ -24,15 +24,14 @@ struct CertificateFeed {
         }
     }
 
-    let processes: ProcessTable
-    let log: Logger
+    let parts: any FeatureParts
 
     /// Small enough for a worker to apply in about a millisecond.
     private static let pageBytes = 524_288
 
     /// Sends to all workers, or to one.
     func send(_ items: [Item], to only: WorkerProcess? = nil) {
-        let workers = (only.map { [$0] } ?? processes.workers).filter(\.link.hasGreeted)
+        let workers = (only.map { [$0] } ?? parts.workers).filter(\.link.hasGreeted)
         var rest = items[...]
         while !rest.isEmpty, !workers.isEmpty {
             var size = 0
@@ -65,7 +64,7 @@ struct CertificateFeed {
                 process.link.send(packet.message, fields: packet.fields, taking: [try FileContents.duplicate(file.raw).take()])
             }
         } catch {
-            log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }
+            parts.log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }
             for process in workers { process.noteMissed(.automaticCertificates) }
         }
     }

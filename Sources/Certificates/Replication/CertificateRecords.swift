@@ -10,27 +10,27 @@ import PikoRecords
 final class CertificateRecords {
     /// Gets the keys that other nodes have changed.
     var changed: ([String]) -> Void = { _ in }
-    private let store: RecordStore
-    private let calls: NodeCalls
+    private let store: any FeatureRecords
+    private let calls: any FeatureCalls
     private var keyInWriting: RecordKey?
 
     private static let kind = RecordKind("acme")
     /// Agents cause orders, so certificates must leave room for the operator's records.
     static let countMax = 40_000
 
-    init(_ parts: NodeParts) { (store, calls) = (parts.records, parts.calls) }
+    init(_ parts: any FeatureParts) { (store, calls) = (parts.records, parts.calls) }
 
     var nodeID: String { store.nodeID }
     var peers: [String] { store.peers }
     /// Also true for a node that has given up finding its peers.
-    var isCaughtUp: Bool { store.progress != .catchingUp }
+    var isCaughtUp: Bool { !store.isCatchingUp }
 
-    subscript(key: String) -> [UInt8]? { store.value(RecordKey(Self.kind, key)) }
+    subscript(key: String) -> [UInt8]? { store.map.value(RecordKey(Self.kind, key)) }
 
     /// Also true for a deleted record.
-    func knows(_ key: String) -> Bool { store[RecordKey(Self.kind, key)] != nil }
+    func knows(_ key: String) -> Bool { store.map[RecordKey(Self.kind, key)] != nil }
 
-    func keys(under prefix: String) -> [String] { store.records(of: Self.kind).map(\.key.name).filter { $0.hasPrefix(prefix) } }
+    func keys(under prefix: String) -> [String] { store.map.records(of: Self.kind).map(\.key.name).filter { $0.hasPrefix(prefix) } }
 
     /// Nil deletes. Returns false if there is no room. The write spreads in the background.
     @discardableResult

@@ -54,12 +54,12 @@ struct CertificateFile: Equatable {
     }
 
     /// The files in use, without the system's authorities.
-    static func all(_ setup: GenerationSetup) -> [CertificateFile] {
-        guard let credentials = setup.credentials else { return [] }
+    static func all(_ credentials: NodeCredentials?, config: ServerConfig) -> [CertificateFile] {
+        guard let credentials else { return [] }
         var files: [CertificateFile] = []
-        let own = PortSettings.table(setup.config).map { ("\($0.kind.name).tls", $0.tls, credentials.ports[$0.kind]) }
+        let own = PortSettings.table(config).map { ("\($0.kind.name).tls", $0.tls, credentials.ports[$0.kind]) }
         for (setting, tls, material) in own
-            + setup.config.proxy.ports.withTLS.map({ ($0.setting, $0.tls, credentials.tcpPorts[$0.number]) })
+            + config.proxy.ports.withTLS.map({ ($0.setting, $0.tls, credentials.tcpPorts[$0.number]) })
         {
             guard let material else { continue }
             for (pair, read) in zip(tls.pairs, material.certificates) {
@@ -71,7 +71,7 @@ struct CertificateFile: Equatable {
                 )
             }
         }
-        let client = setup.config.proxy.nodeTLS
+        let client = config.proxy.nodeTLS
         if let pair = credentials.nodes?.certificate {
             files.append(CertificateFile(setting: "proxy.tls.client", path: client.certificate, bytes: pair.certificate))
         }

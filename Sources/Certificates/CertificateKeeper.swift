@@ -7,7 +7,6 @@ import PikoConfig
 import PikoControl
 import PikoCrypto
 import PikoFeatureSeam
-import PikoGossip
 import PikoHelperJobs
 import PikoReactor
 import PikoServerSettings
@@ -22,14 +21,12 @@ final class CertificateKeeper {
     private(set) var cache: CertificateCache?
     private(set) var issuer: Issuer?
     private(set) lazy var solver = Solver(
-        DNSSolver(parts.loop, log: parts.log, program: program), queue: DiskQueue(parts.disk), feed: feed, registry: registry)
+        DNSSolver(parts.loop, log: parts.log, program: program), queue: DiskQueue(parts.state.disk), feed: feed, parts: parts)
     private(set) var names = CertificateNames(ServerConfig(), covered: [])
     /// The names of agents that can't have a certificate. They never reach the schedule or the storage.
     private(set) var uncertifiable: [String: Demand] = [:]
-    private let parts: NodeParts
-    private let lifecycle: Lifecycle
-    private let registry: Registry
-    private let leases: LeaseKeeper
+    private let parts: any FeatureParts
+    private let claims: any FeatureClaims
     private let counters: Counters
     private let feed: CertificateFeed
     private let records: CertificateRecords
@@ -54,21 +51,18 @@ final class CertificateKeeper {
     /// Each start may write files, so a pass makes only a few before other work gets the storage.
     private static let startsMax = 4
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, leases: LeaseKeeper, records: CertificateRecords, counters: Counters)
-    {
+    init(_ parts: any FeatureParts, claims: any FeatureClaims, records: CertificateRecords, counters: Counters) {
         self.parts = parts
-        self.lifecycle = lifecycle
-        self.registry = registry
-        self.leases = leases
+        self.claims = claims
         self.counters = counters
-        feed = CertificateFeed(processes: registry.processes, log: parts.log)
+        feed = CertificateFeed(parts: parts)
         (self.records, turns) = (records, OrderTurns(records))
         records.changed = { [unowned self] in recordsChanged($0) }
         solver.heard = { [unowned self] in heard($0, $1) }
     }
 
-    var config: ServerConfig { lifecycle.setup.config }
-    private var program: () -> HelperProcess.Program { { [unowned self] in ("\(parts.folder)/piko", registry.processes.confinement.user) } }
+    var config: ServerConfig { parts.config }
+    private var program: () -> HelperProcess.Program { { [parts] in parts.helperProgram } }
 
     var hasOwnChallenge: Bool { issuer?.jobs.values.contains(where: \.hasChallenge) ?? false }
     /// The same for the operator's names. Others can keep the CA waiting for theirs as often as they like.
@@ -100,7 +94,7 @@ final class CertificateKeeper {
 
     func configurationChanged() {
         guard isRunning, config.acme.isEnabled || cache != nil else { return }
-        let files = lifecycle.setup.credentials?.ports[.proxy]?.certificates ?? []
+        let files = parts.credentials?.ports[.proxy]?.certificates ?? []
         let former = names
         names = CertificateNames(config, covered: Set(files.flatMap(\.hostNames)))
         let root = config.acme.isEnabled ? config.certificateFolder : nil
@@ -154,7 +148,7 @@ final class CertificateKeeper {
 
     /// Takes the names of a tunnel that has just asked to register.
     func registered(_ endpoint: String, tunnel: UInt64, at process: WorkerProcess) {
-        guard let cache, registry.routes.contains(worker: process.worker, tunnel: tunnel) else { return }
+        guard let cache, parts.routes.contains(worker: process.worker, tunnel: tunnel) else { return }
         let fields = process.link.receivedFields
         // A pool of data connections registers too, without a token.
         if let token = fields.number(.tokenOwner), tokens.count < Self.demandsMax { tokens[endpoint] = token }
@@ -182,10 +176,8 @@ final class CertificateKeeper {
 
     /// Whether an HTTP agent of this node still has the name.
     func isPresent(_ name: String, _ demand: Demand) -> Bool {
-        guard registry.routes.localCount(demand.endpoint) > 0, leases.facts.kind(of: ExactName(demand.endpoint)) == nil else {
-            return false
-        }
-        return !demand.isClaimed || leases.facts.local[.use(.host(name))] != nil
+        guard parts.routes.localCount(demand.endpoint) > 0, claims.isHTTP(endpoint: demand.endpoint) else { return false }
+        return !demand.isClaimed || claims.isClaimedLocally(host: name)
     }
 
     func isWanted(_ name: String) -> Bool {
@@ -210,12 +202,10 @@ final class CertificateKeeper {
             let owner = former[host]?.owner ?? CertificateNames.owner(of: endpoint, token: token)
             demand(host, Demand(endpoint: endpoint, owner: owner, isClaimed: isClaimed))
         }
-        for (endpoint, _) in registry.routes.localCounts {
+        for endpoint in parts.routes.localEndpoints {
             for host in names.hosts(ofEndpoint: endpoint) { add(host, endpoint, token: tokens[endpoint] ?? 0, isClaimed: false) }
         }
-        for case .use(.host(let host)) in leases.facts.local.keys {
-            if let lease = leases.store.book[.host(host)] { add(host, lease.endpoint.text, token: lease.holder, isClaimed: true) }
-        }
+        for claim in claims.localHosts { add(claim.host, claim.endpoint, token: claim.token, isClaimed: true) }
         cache.publish(cache.schedule.demands.keys)
         release(former.keys.filter { !isWanted($0) })
     }
@@ -227,7 +217,7 @@ final class CertificateKeeper {
     private func planWhenPossible() {
         guard !isPlanning else { return }
         // A node that is starting or draining could not answer challenges.
-        guard lifecycle.machine.isServing else { return planner.schedule(after: .milliseconds(100)) }
+        guard parts.isServing else { return planner.schedule(after: .milliseconds(100)) }
         if cache?.storage.isBusy == true { return planner.schedule(after: .milliseconds(10)) }
         isPlanning = true
         solver.queue.whenIdle { [unowned self] in
@@ -281,7 +271,7 @@ final class CertificateKeeper {
         ticks += 1
         if ticks % 10 == 0 { issuer.catchUp() }
         if ticks % 100 == 0 {
-            tokens = tokens.filter { registry.routes.localCount($0.key) > 0 }
+            tokens = tokens.filter { parts.routes.localCount($0.key) > 0 }
             uncertifiable = uncertifiable.filter { isPresent($0.key, $0.value) }
             release(cache.schedule.demands.keys.filter { !isWanted($0) })
         }

@@ -32,14 +32,15 @@ final class Issuer {
     /// Called when a name has been held back.
     var deferred: (String) -> Void = { _ in }
     private var isCancelled = false
-    private let parts: NodeParts
+    private let parts: any FeatureParts
     private let cache: CertificateCache
     private let solver: Solver
     private let counters: Counters
     private let program: () -> HelperProcess.Program
 
     init(
-        _ parts: NodeParts, _ cache: CertificateCache, _ solver: Solver, counters: Counters, program: @escaping () -> HelperProcess.Program
+        _ parts: any FeatureParts, _ cache: CertificateCache, _ solver: Solver, counters: Counters,
+        program: @escaping () -> HelperProcess.Program
     ) {
         self.parts = parts
         self.cache = cache

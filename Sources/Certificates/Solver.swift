@@ -65,7 +65,7 @@ final class Solver {
     /// Nil with `acme.storage`.
     var shared: SharedChallenges? { didSet { shared?.canAnswer = { [unowned self] in canAnswer($0) } } }
     private let feed: CertificateFeed
-    private let registry: Registry
+    private let parts: any FeatureParts
     private var zones: [String] = []
     private var server = ""
     private var open: [String: (challenge: Challenge, item: CertificateFeed.Item?)] = [:]
@@ -79,14 +79,14 @@ final class Solver {
 
     private static let noteLife = ACMEHelper.timeMax + .seconds(60)
 
-    init(_ dns: DNSSolver, queue: DiskQueue, feed: CertificateFeed, registry: Registry) {
+    init(_ dns: DNSSolver, queue: DiskQueue, feed: CertificateFeed, parts: any FeatureParts) {
         self.dns = dns
         self.queue = queue
         self.feed = feed
-        self.registry = registry
+        self.parts = parts
     }
 
-    var peers: [String] { registry.routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
+    var peers: [String] { parts.routes.activeNodes }
 
     /// The later of two challenges for one name wins.
     var items: [CertificateFeed.Item] {
@@ -215,8 +215,8 @@ final class Solver {
         }
         if hasChanged { publish() }
         for (kind, name) in news { heard(kind, name) }
-        for id in open.keys where files.contains(id) && !own.contains(id) && !files.contains("\(id).\(registry.nodeID)") && canAnswer(id) {
-            create("\(id).\(registry.nodeID)", holding: [])
+        for id in open.keys where files.contains(id) && !own.contains(id) && !files.contains("\(id).\(parts.nodeID)") && canAnswer(id) {
+            create("\(id).\(parts.nodeID)", holding: [])
         }
     }
 }

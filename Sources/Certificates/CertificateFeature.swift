@@ -1,47 +1,48 @@
 // Certificates as a feature of the node: automatic ones, and the expiry of those in files.
 
-import PikoControl
+package import PikoControl
 import PikoDocuments
-import PikoFeatureSeam
+package import PikoFeatureSeam
 import PikoJSON
-import PikoMemory
+package import PikoMemory
 import PikoReactor
-import PikoRecords
-import PikoTelemetry
+package import PikoRecords
+package import PikoTelemetry
 
 /// Passes the node's events to the keeper, and reports on all certificates.
-final class CertificateFeature: NodeFeature, OperationSource {
+package final class CertificateFeature: NodeFeature, OperationSource {
     private let keeper: CertificateKeeper
     private let records: CertificateRecords
-    private let lifecycle: Lifecycle
-    private let memory: NodeMemory
+    private let parts: any FeatureParts
+    private let region: CounterRegion
     private var files: [CertificateFile] = []
     private var knownDates: [CertificateDates] = []
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, leases: LeaseKeeper, counters: Counters, memory: NodeMemory) {
+    /// `region` has the counters of all processes.
+    package init(_ parts: any FeatureParts, claims: any FeatureClaims, counters: Counters, region: CounterRegion) {
         records = CertificateRecords(parts)
-        keeper = CertificateKeeper(parts, lifecycle: lifecycle, registry: registry, leases: leases, records: records, counters: counters)
-        self.lifecycle = lifecycle
-        self.memory = memory
+        keeper = CertificateKeeper(parts, claims: claims, records: records, counters: counters)
+        self.parts = parts
+        self.region = region
     }
 
-    func start() { keeper.start() }
-    func stop() { keeper.stop() }
-    func configurationChanged() { keeper.configurationChanged() }
-    func recordsChanged(_ keys: [RecordKey]) { records.storeChanged(keys) }
-    func workerJoined(_ process: WorkerProcess) { keeper.fill(process) }
+    package func start() { keeper.start() }
+    package func stop() { keeper.stop() }
+    package func configurationChanged() { keeper.configurationChanged() }
+    package func recordsChanged(_ keys: [RecordKey]) { records.storeChanged(keys) }
+    package func workerJoined(_ process: WorkerProcess) { keeper.fill(process) }
 
-    func resend(_ part: MissedPart, to process: WorkerProcess) {
+    package func resend(_ part: MissedPart, to process: WorkerProcess) {
         if part == .automaticCertificates { keeper.fill(process) }
     }
 
-    func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
+    package func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
         keeper.registered(endpoint, tunnel: tunnel, at: process)
     }
 
     // MARK: Operators
 
-    var operations: [Operation] {
+    package var operations: [Operation] {
         [
             Operation(command: "certificates", audit: "certificates.renew", run: answer),
             Operation(status: .certificates) { [unowned self] in CertificateReport(keeper).json },
@@ -77,23 +78,23 @@ final class CertificateFeature: NodeFeature, OperationSource {
     }
 
     private var fileDates: [CertificateDates] {
-        let used = CertificateFile.all(lifecycle.setup)
+        let used = CertificateFile.all(parts.credentials, config: parts.config)
         if used != files { (files, knownDates) = (used, used.compactMap(\.dates)) }
         return knownDates
     }
 
-    var problems: [Problem] {
+    package var problems: [Problem] {
         let now = StateFolder.now
         // Several ports often share one file.
         var seen: Set<String> = []
         var problems = fileDates.compactMap { dates in dates.problem(at: Int64(now)).flatMap { seen.insert(dates.file).inserted ? $0 : nil }
         }
         problems += CertificateReport(keeper, isBrief: true).problems
-        if let loss = keeper.cache?.loss, loss.since + UInt64(ProblemWatch.lossMemory.components.seconds) > now { problems.append(loss) }
+        if let loss = keeper.cache?.loss, loss.since + UInt64(Problem.lossMemory.components.seconds) > now { problems.append(loss) }
         return problems
     }
 
-    func render(into metrics: inout MetricsWriter) {
+    package func render(into metrics: inout MetricsWriter) {
         metrics.family("piko_tls_certificate_expiry_seconds", .gauge, "When a setting's first certificate expires, in seconds since 1970.")
         let report = CertificateReport(keeper)
         let ends = fileDates.map { ($0.setting, $0.notAfter) } + (report.firstEnd.map { [("acme", $0)] } ?? [])
@@ -101,16 +102,16 @@ final class CertificateFeature: NodeFeature, OperationSource {
             metrics.value(UInt64(clamping: end), [("setting", setting)])
         }
         report.render(into: &metrics)
-        CertificateCounter.render(memory.region.read(), into: &metrics)
+        CertificateCounter.render(region.read(), into: &metrics)
     }
 
     // MARK: Upgrades
 
     /// New orders wait in the storage.
-    func pause(_ scope: PauseScope) { keeper.isPaused = scope != .nothing }
+    package func pause(_ scope: PauseScope) { keeper.isPaused = scope != .nothing }
 
     /// A CA validates a challenge only once.
-    var unfinishedWork: UnfinishedWork? {
+    package var unfinishedWork: UnfinishedWork? {
         guard keeper.hasOwnChallenge || keeper.servesChallengeOverDNS else { return nil }
         let refusal = "a certificate order still waits for its validation; see piko server certificates, and upgrade when it has ended"
         return .slow(refusal: keeper.hasOperatorsChallenge ? refusal : nil)

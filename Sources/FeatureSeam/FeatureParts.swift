@@ -1,0 +1,62 @@
+// What a feature in a module of its own may use of its node. The supervisor implements these protocols in `NodeFeatureParts.swift`.
+
+package import PikoReactor
+package import PikoRecords
+package import PikoServerSettings
+package import PikoTelemetry
+
+/// The node, as a feature sees it. The other direction is `NodeFeature`.
+package protocol FeatureParts: AnyObject {
+    var loop: Loop { get }
+    var log: Logger { get }
+    var state: StateFolder { get }
+    var records: any FeatureRecords { get }
+    var calls: any FeatureCalls { get }
+    var routes: any FeatureRoutes { get }
+
+    var nodeID: String { get }
+    /// The configuration that new connections are served with.
+    var config: ServerConfig { get }
+    /// Nil if no port speaks TLS.
+    var credentials: NodeCredentials? { get }
+    /// False while the node starts or drains.
+    var isServing: Bool { get }
+    var workers: [WorkerProcess] { get }
+    var helperProgram: HelperProcess.Program { get }
+}
+
+/// The cluster's records. `RecordStore` describes each member.
+package protocol FeatureRecords: AnyObject {
+    var nodeID: String { get }
+    var peers: [String] { get }
+    var isCatchingUp: Bool { get }
+    var map: RecordMap { get }
+    func write(_ changes: [RecordChange], isBestEffort: Bool, done: @escaping (WriteOutcome) -> Void)
+}
+
+/// Requests between supervisors. `NodeCalls` describes each member.
+package protocol FeatureCalls: AnyObject {
+    typealias Service = (_ request: [UInt8], _ from: String, _ reply: @escaping ([UInt8]) -> Void) -> Void
+    typealias Completion = (Result<[UInt8], CallFailure>) -> Void
+
+    func serve(_ name: String, _ service: @escaping Service)
+    func call(_ node: String, _ service: String, _ body: [UInt8], timeout: Duration, done: @escaping Completion)
+}
+
+/// The routing table, for reading. Local means at this node, and remote at the others.
+package protocol FeatureRoutes: AnyObject {
+    /// The other nodes that are reachable and not draining.
+    var activeNodes: [String] { get }
+    var localEndpoints: [String] { get }
+    /// The endpoint's sessions, or 1 if it has only data connections.
+    func localCount(_ endpoint: String) -> UInt32
+    func contains(worker: UInt32, tunnel: UInt64) -> Bool
+}
+
+/// What the agents have announced and claimed.
+package protocol FeatureClaims: AnyObject {
+    /// The hosts that the agents of this node have claimed, each with the token that holds it.
+    var localHosts: [(host: String, endpoint: String, token: UInt64)] { get }
+    func isClaimedLocally(host: String) -> Bool
+    func isHTTP(endpoint: String) -> Bool
+}

@@ -1,0 +1,51 @@
+// The supervisor's side of `FeatureParts`.
+
+import PikoControl
+import PikoFeatureSeam
+import PikoReactor
+import PikoServerSettings
+import PikoTelemetry
+
+/// Shows a feature only what the seam names.
+final class NodeFeatureParts: FeatureParts {
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let registry: Registry
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.registry = registry
+    }
+
+    var loop: Loop { parts.loop }
+    var log: Logger { parts.log }
+    var state: StateFolder { parts.state }
+    var records: any FeatureRecords { parts.records }
+    var calls: any FeatureCalls { parts.calls }
+    var routes: any FeatureRoutes { registry }
+
+    var nodeID: String { registry.nodeID }
+    var config: ServerConfig { lifecycle.setup.config }
+    var credentials: NodeCredentials? { lifecycle.setup.credentials }
+    var isServing: Bool { lifecycle.machine.isServing }
+    var workers: [WorkerProcess] { registry.processes.workers }
+    var helperProgram: HelperProcess.Program { ("\(parts.folder)/piko", registry.processes.confinement.user) }
+}
+
+extension RecordStore: FeatureRecords {
+    var isCatchingUp: Bool { progress == .catchingUp }
+}
+
+extension NodeCalls: FeatureCalls {
+    func call(_ node: String, _ service: String, _ body: [UInt8], timeout: Duration, done: @escaping Completion) {
+        call(node, at: nil, service, body, timeout: timeout, done: done)
+    }
+}
+
+extension Registry: FeatureRoutes {
+    var activeNodes: [String] { routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
+    var localEndpoints: [String] { routes.localCounts.map(\.endpoint) }
+    func localCount(_ endpoint: String) -> UInt32 { routes.localCount(endpoint) }
+    func contains(worker: UInt32, tunnel: UInt64) -> Bool { routes.contains(worker: worker, tunnel: tunnel) }
+}
