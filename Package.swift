@@ -39,7 +39,7 @@ let swiftSettings: [SwiftSetting] = testSettings + [
 func settings(_ folder: String) -> [SwiftSetting] {
     let cold = [
         "Documents", "NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor",
-        "Kubernetes", "FeatureSeam", "Certificates",
+        "Kubernetes", "FeatureSeam", "Certificates", "Events",
     ]
     return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
@@ -171,15 +171,21 @@ let package = Package(
                 "Base", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "HelperJobs", "JSON", "Memory", "Migrations",
                 "NodeState", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
             ]),
+        library(
+            "Events",
+            [
+                "Authentication", "Base", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet", "HelperJobs", "JSON", "Memory",
+                "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+            ]),
 
         // The library for applications, and the programs.
         library("Piko", ["Base", "Config", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Tunnels"]),
         program(
             "Supervisor",
             [
-                "Authentication", "Base", "Certificates", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet", "Gossip",
-                "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry",
-                "Text",
+                "Authentication", "Base", "Certificates", "Config", "Control", "Crypto", "Documents", "Events", "FeatureSeam", "Fleet",
+                "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings",
+                "Telemetry", "Text",
             ]),
         program(
             "Worker",
@@ -238,9 +244,9 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Agent", "Authentication", "Base", "Certificates", "Config", "Control", "Crypto", "Documents", "FeatureSeam", "Fleet",
-                "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records", "ServerSettings",
-                "Supervisor", "Telemetry", "TestKit", "Text",
+                "Agent", "Authentication", "Base", "Certificates", "Config", "Control", "Crypto", "Documents", "Events", "FeatureSeam",
+                "Fleet", "Gossip", "HelperJobs", "JSON", "Memory", "Migrations", "NodeState", "Owners", "Reactor", "Records",
+                "ServerSettings", "Supervisor", "Telemetry", "TestKit", "Text",
             ]),
         tests(
             "WorkerTests",

@@ -1,5 +1,7 @@
 // What a feature in a module of its own may use of its node. The supervisor implements these protocols in `NodeFeatureParts.swift`.
 
+package import PikoBase
+package import PikoOwners
 package import PikoReactor
 package import PikoRecords
 package import PikoServerSettings
@@ -23,14 +25,24 @@ package protocol FeatureParts: AnyObject {
     var isServing: Bool { get }
     var workers: [WorkerProcess] { get }
     var helperProgram: HelperProcess.Program { get }
+    var aliases: AliasBook { get }
+
+    /// Gets each line of the audit log.
+    var audited: (AuditEntry, Caller) -> Void { get set }
+    /// Gets each endpoint of an offline device that was forgotten or revoked. `lastServed` is in seconds since 1970.
+    var deviceRemoved: (_ endpoint: String, _ lastServed: UInt64) -> Void { get set }
+    /// Runs `work` before the node leaves its cluster. The node waits a moment for `done`.
+    func beforeLeaving(_ work: @escaping (_ done: @escaping () -> Void) -> Void)
 }
 
 /// The cluster's records. `RecordStore` describes each member.
 package protocol FeatureRecords: AnyObject {
     var nodeID: String { get }
     var peers: [String] { get }
+    var roster: Roster { get }
     var isCatchingUp: Bool { get }
     var map: RecordMap { get }
+    func isRemoved(_ node: String) -> Bool
     func write(_ changes: [RecordChange], isBestEffort: Bool, done: @escaping (WriteOutcome) -> Void)
 }
 
@@ -41,16 +53,31 @@ package protocol FeatureCalls: AnyObject {
 
     func serve(_ name: String, _ service: @escaping Service)
     func call(_ node: String, _ service: String, _ body: [UInt8], timeout: Duration, done: @escaping Completion)
+    func callPatiently(_ node: String, _ service: String, _ body: [UInt8], done: @escaping Completion)
 }
 
 /// The routing table, for reading. Local means at this node, and remote at the others.
 package protocol FeatureRoutes: AnyObject {
-    /// The other nodes that are reachable and not draining.
-    var activeNodes: [String] { get }
+    /// Told when an endpoint's agents may have changed, at any node.
+    var agentsChanged: (_ endpoint: String) -> Void { get set }
+    /// Whether no node has an endpoint.
+    var isEmpty: Bool { get }
+
     var localEndpoints: [String] { get }
+    var localTunnelCount: Int { get }
     /// The endpoint's sessions, or 1 if it has only data connections.
     func localCount(_ endpoint: String) -> UInt32
+    func hasLocalSession(_ endpoint: String) -> Bool
     func contains(worker: UInt32, tunnel: UInt64) -> Bool
+
+    var remoteEndpoints: [String] { get }
+    /// The nodes that have the endpoint's agents, even if they are unreachable.
+    func remoteNodes(of endpoint: String) -> [String]
+    /// The other nodes that are reachable and not draining.
+    var activeNodes: [String] { get }
+    func isUnreachable(_ node: String) -> Bool
+    /// Forgotten nodes stay here for a while.
+    var unreachableSince: [String: Instant] { get }
 }
 
 /// What the agents have announced and claimed.
@@ -59,4 +86,10 @@ package protocol FeatureClaims: AnyObject {
     var localHosts: [(host: String, endpoint: String, token: UInt64)] { get }
     func isClaimedLocally(host: String) -> Bool
     func isHTTP(endpoint: String) -> Bool
+}
+
+/// The users and other owners in effect. `OwnerTable` describes each member.
+package protocol FeatureOwners: AnyObject {
+    var book: OwnerBook { get }
+    var names: OwnerMap { get }
 }

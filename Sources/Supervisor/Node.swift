@@ -8,9 +8,11 @@ import PikoBase
 import PikoCertificates
 import PikoConfig
 import PikoControl
+import PikoEvents
 import PikoFeatureSeam
 import PikoGossip
 import PikoMemory
+import PikoOwners
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -57,9 +59,7 @@ final class Node {
     private lazy var leases = LeaseKeeper(
         parts, lifecycle: lifecycle, registry: registry, owners: ownerTable, counters: counters, cluster: currentCluster)
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
-    private lazy var events: EventFeature = .init(
-        parts, lifecycle: lifecycle, registry: registry, table: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries,
-        helper: keySets.helper)
+    private lazy var events: EventFeature = .init(featureParts, owners: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries)
     private lazy var owners = OwnerService(
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases, ledger: ledger)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
@@ -143,7 +143,9 @@ final class Node {
             records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, absent: absent, owners: owners,
             usage: usage, reporter: reporter, tokens: tokens, keyChange: keyChange)
         let sources: [any OperationSource] = [
-            UserOperations(store: owners, tokenEnd: events.tokenEnd, heldTokens: tokens.warnings, readFiles: ownerFiles.refresh(then:)),
+            UserOperations(
+                store: owners, tokenEnd: { [events] in events.tokenEnd(ofUser: $0.user.name, at: $0.online) },
+                heldTokens: tokens.warnings, readFiles: ownerFiles.refresh(then:)),
             RuleOperations(
                 records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners,
                 reporter: reporter),
@@ -282,7 +284,9 @@ final class Node {
         pool.watch()
         revocations.start()
         parts.records.changed = { [features] keys in for feature in features { feature.recordsChanged(keys) } }
-        events.shareWarnings(with: tokens)
+        // A listed token that an agent uses gets one warning, with the list's advice.
+        events.adviseRenewal { [unowned tokens] in tokens.renewal(ofToken: $0, tenant: $1) }
+        tokens.withoutConnected = events.withoutConnected
         for feature in features { feature.start() }
         // Workers that were taken over still have the previous program's answer.
         readiness.announce()

@@ -32,9 +32,8 @@ final class NodeParts {
     var unsavedMove: AddressMove?
     /// The fleet keeps it current.
     var aliases = AliasBook()
-    /// Gets each line of the audit log.
+    /// A feature sets these two through `FeatureParts`.
     var audited: (AuditEntry, Caller) -> Void = { _, _ in }
-    /// Gets each endpoint of an offline device that was forgotten or revoked. `lastServed` is in seconds since 1970.
     var deviceRemoved: (_ endpoint: String, _ lastServed: UInt64) -> Void = { _, _ in }
 
     init(

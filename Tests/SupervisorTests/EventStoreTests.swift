@@ -6,6 +6,7 @@ import PikoJSON
 import PikoReactor
 import Testing
 
+@testable import PikoEvents
 @testable import PikoSupervisor
 
 @Suite struct EventStoreTests {

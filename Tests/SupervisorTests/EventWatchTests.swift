@@ -9,6 +9,7 @@ import PikoJSON
 import PikoTelemetry
 import Testing
 
+@testable import PikoEvents
 @testable import PikoSupervisor
 
 /// A recorder with its own clock. All endpoints have the same facts.

@@ -6,6 +6,7 @@ import PikoHelperJobs
 import PikoReactor
 import Testing
 
+@testable import PikoEvents
 @testable import PikoSupervisor
 
 @Suite struct VisitTests {

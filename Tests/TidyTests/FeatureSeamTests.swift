@@ -6,7 +6,6 @@ import Testing
 @Suite struct FeatureSeamTests {
     /// For each folder: its entry points, and the files that may name them. Prefer an event of `NodeFeature` to a new entry.
     private static let seams: [String: [String: Set<String>]] = [
-        "Supervisor/Events": ["EventFeature": ["Node"]],
         "Supervisor/Login": ["LoginService": ["Node"]],
         "Supervisor/UDP": ["PortLender": ["Node"]],
         "Worker/UDP": ["UDPPorts": ["Worker"]],

@@ -31,6 +31,19 @@ final class NodeFeatureParts: FeatureParts {
     var isServing: Bool { lifecycle.machine.isServing }
     var workers: [WorkerProcess] { registry.processes.workers }
     var helperProgram: HelperProcess.Program { ("\(parts.folder)/piko", registry.processes.confinement.user) }
+    var aliases: AliasBook { parts.aliases }
+
+    var audited: (AuditEntry, Caller) -> Void {
+        get { parts.audited }
+        set { parts.audited = newValue }
+    }
+
+    var deviceRemoved: (String, UInt64) -> Void {
+        get { parts.deviceRemoved }
+        set { parts.deviceRemoved = newValue }
+    }
+
+    func beforeLeaving(_ work: @escaping (@escaping () -> Void) -> Void) { parts.calls.cluster()?.farewells.append(work) }
 }
 
 extension RecordStore: FeatureRecords {
@@ -44,8 +57,18 @@ extension NodeCalls: FeatureCalls {
 }
 
 extension Registry: FeatureRoutes {
-    var activeNodes: [String] { routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
+    var isEmpty: Bool { routes.endpointCount + routes.remote.endpointCount == 0 }
+
     var localEndpoints: [String] { routes.localCounts.map(\.endpoint) }
+    var localTunnelCount: Int { routes.tunnelCount }
     func localCount(_ endpoint: String) -> UInt32 { routes.localCount(endpoint) }
+    func hasLocalSession(_ endpoint: String) -> Bool { routes.lookup(endpoint).entries.contains { $0.tunnels > 0 } }
     func contains(worker: UInt32, tunnel: UInt64) -> Bool { routes.contains(worker: worker, tunnel: tunnel) }
+
+    var remoteEndpoints: [String] { routes.remote.endpoints }
+    func remoteNodes(of endpoint: String) -> [String] { routes.remote.lookup(endpoint).map(\.node) }
+    var activeNodes: [String] { routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
+    func isUnreachable(_ node: String) -> Bool { routes.remote.node(node)?.status == .unreachable }
 }
+
+extension OwnerTable: FeatureOwners {}

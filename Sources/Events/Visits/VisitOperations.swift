@@ -7,12 +7,15 @@ import PikoJSON
 
 /// A node answers with an empty line, and then the stored lines.
 struct VisitOperations: OperationSource {
-    private let parts: NodeParts
+    private let parts: any FeatureParts
     private let isTenant: (String) -> Bool
 
     static let service = "visits"
 
-    init(_ parts: NodeParts, store: EventStore, isTenant: @escaping (String) -> Bool, findOpen: @escaping (EventQuestion) -> EventLines) {
+    init(
+        _ parts: any FeatureParts, store: EventStore, isTenant: @escaping (String) -> Bool,
+        findOpen: @escaping (EventQuestion) -> EventLines
+    ) {
         self.parts = parts
         self.isTenant = isTenant
         parts.calls.serve(Self.service) { request, _, reply in

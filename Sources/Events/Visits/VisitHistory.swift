@@ -13,7 +13,7 @@ import PikoReactor
 import PikoTelemetry
 
 final class VisitHistory {
-    private let parts: NodeParts
+    private let parts: any FeatureParts
     private let isTenant: (String) -> Bool
     private let store: EventStore
     private let copier: VisitCopier
@@ -38,7 +38,7 @@ final class VisitHistory {
     private static let saveWithoutVisitsEvery = Duration.hours(1)
 
     /// `events`: the store that holds the changes.
-    init(_ parts: NodeParts, events: EventStore, isTenant: @escaping (String) -> Bool) {
+    init(_ parts: any FeatureParts, events: EventStore, isTenant: @escaping (String) -> Bool) {
         self.parts = parts
         self.isTenant = isTenant
         store = EventStore(.visits, in: parts.state)
@@ -55,7 +55,7 @@ final class VisitHistory {
         saved = (parts.loop.now, !open.visits.isEmpty)
         copier.start(storingIn: store)
         // The workers have ended by then.
-        parts.calls.cluster()?.farewells.append { [unowned self] done in
+        parts.beforeLeaving { [unowned self] done in
             let longest = open.visits.sorted { $0.value.seconds > $1.value.seconds }.prefix(Self.lastEndsMax)
             end(longest.map(\.key), ifUnusedSince: UnixTime.now + OpenVisits.idleTime)
             copier.finish(done)

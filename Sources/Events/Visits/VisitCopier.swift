@@ -1,6 +1,7 @@
 // Sends this node's new visits to all other nodes, and stores theirs.
 
 import PikoBase
+import PikoFeatureSeam
 import PikoReactor
 import PikoRecords
 
@@ -11,7 +12,7 @@ final class VisitCopier {
         var isSending = false
     }
 
-    private let parts: NodeParts
+    private let parts: any FeatureParts
     private var peers: [String: Peer] = [:]
     /// Called once when nothing is left to send.
     private var flushed: (() -> Void)?
@@ -23,7 +24,7 @@ final class VisitCopier {
     private static let batchBytes = 128 << 10
     private static let backlogBytesMax = 1 << 20
 
-    init(_ parts: NodeParts) { self.parts = parts }
+    init(_ parts: any FeatureParts) { self.parts = parts }
 
     func start(storingIn store: EventStore) {
         parts.calls.serve(Self.service) { request, _, reply in

@@ -27,9 +27,8 @@ protocol EndpointDirectory: AnyObject {
 
 /// Reads the node's routes and owners.
 final class NodeEndpointDirectory: EndpointDirectory {
-    private let lifecycle: Lifecycle
-    private let registry: Registry
-    private let table: OwnerTable
+    private let parts: any FeatureParts
+    private let owners: any FeatureOwners
     private var tenants: Set<String> = []
     private var suspended: Set<String> = []
     private var ignored = IgnoredEndpoints()
@@ -37,15 +36,14 @@ final class NodeEndpointDirectory: EndpointDirectory {
 
     private static let removedMax = 4_096
 
-    init(lifecycle: Lifecycle, registry: Registry, table: OwnerTable) {
-        self.lifecycle = lifecycle
-        self.registry = registry
-        self.table = table
+    init(_ parts: any FeatureParts, owners: any FeatureOwners) {
+        self.parts = parts
+        self.owners = owners
     }
 
     func configurationChanged() {
-        ignored = IgnoredEndpoints(lifecycle.setup.config.events.ignored)
-        let all = lifecycle.setup.config.upstream.tenants
+        ignored = IgnoredEndpoints(parts.config.events.ignored)
+        let all = parts.config.upstream.tenants
         let before = exchange(&tenants, with: Set(all.map(\.id)))
         suspended = Set(all.filter(\.isSuspended).map(\.id))
         if removed.count > Self.removedMax { removed = [] }
@@ -55,34 +53,33 @@ final class NodeEndpointDirectory: EndpointDirectory {
 
     func presence(of endpoint: String) -> AgentPresence {
         guard nodes(of: endpoint).isEmpty else { return .present }
-        return registry.routes.remote.lookup(endpoint).first.map { .stranded(node: $0.node) } ?? .absent
+        return parts.routes.remoteNodes(of: endpoint).first.map { .stranded(node: $0) } ?? .absent
     }
 
     func nodes(of endpoint: String) -> [String] {
-        let others = registry.routes.remote.lookup(endpoint).map(\.node).filter { registry.routes.remote.node($0)?.status != .unreachable }
-        let isHere = registry.routes.lookup(endpoint).entries.contains { $0.tunnels > 0 }
-        return isHere ? others + [registry.nodeID] : others
+        let others = parts.routes.remoteNodes(of: endpoint).filter { !parts.routes.isUnreachable($0) }
+        return parts.routes.hasLocalSession(endpoint) ? others + [parts.nodeID] : others
     }
 
-    func share(of endpoint: String) -> String { EventShare.name(of: table.names.owner(ofEndpoint: endpoint)) }
+    func share(of endpoint: String) -> String { EventShare.name(of: owners.names.owner(ofEndpoint: endpoint)) }
 
-    func user(of endpoint: String) -> String? { table.book.userName(ofEndpoint: endpoint) }
+    func user(of endpoint: String) -> String? { owners.book.userName(ofEndpoint: endpoint) }
 
     func lockout(of endpoint: String) -> OutageCause? {
         guard let word = OwnerName.firstWord(of: endpoint) else {
             let tenant = NameSearch.tenant(endpoint)
             return suspended.contains(tenant) ? .suspended : removed.contains(tenant) ? .revoked : nil
         }
-        let users = table.book.users(named: word)
+        let users = owners.book.users(named: word)
         if users.contains(where: \.isSuspended) { return .suspended }
         // Later, the operator or a fleet may use the name.
-        let hasJustEnded = table.book.endings[word].map { $0.time / 1_000 + 120 > StateFolder.now } ?? false
+        let hasJustEnded = owners.book.endings[word].map { $0.time / 1_000 + 120 > StateFolder.now } ?? false
         return users.isEmpty && hasJustEnded ? .revoked : nil
     }
 
     func isWatchedByWebhook(_ endpoint: String) -> Bool {
         guard lockout(of: endpoint) == nil, !isIgnored(endpoint) else { return false }
-        return user(of: endpoint) == nil || lifecycle.setup.config.events.includesUsers
+        return user(of: endpoint) == nil || parts.config.events.includesUsers
     }
 
     func isIgnored(_ endpoint: String) -> Bool { ignored.contains(endpoint) }

@@ -27,7 +27,7 @@ final class HistoryFetcher {
 
     /// This node has the other nodes' history up to this time.
     var fetchedUntil = UnixTime.zero
-    private let parts: NodeParts
+    private let parts: any FeatureParts
     private let sources: [Source]
     private var known: Set<String> = []
     private var tasks: [Task] = []
@@ -41,7 +41,7 @@ final class HistoryFetcher {
     /// Half of what a store holds in memory.
     private static let pageBytes = 512 << 10
 
-    init(_ parts: NodeParts, sources: [Source]) {
+    init(_ parts: any FeatureParts, sources: [Source]) {
         self.parts = parts
         self.sources = sources
     }

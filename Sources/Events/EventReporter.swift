@@ -10,8 +10,7 @@ import PikoReactor
 import PikoTelemetry
 
 final class EventReporter {
-    private let parts: NodeParts
-    private let registry: Registry
+    private let parts: any FeatureParts
     private let traffic: TrafficRegion?
     private let inquiries: Inquiries
     private let peers: EventExchange
@@ -21,9 +20,8 @@ final class EventReporter {
 
     private static let troublesMax = 1_000
 
-    init(_ parts: NodeParts, registry: Registry, traffic: TrafficRegion?, inquiries: Inquiries, peers: EventExchange) {
+    init(_ parts: any FeatureParts, traffic: TrafficRegion?, inquiries: Inquiries, peers: EventExchange) {
         self.parts = parts
-        self.registry = registry
         self.traffic = traffic
         self.inquiries = inquiries
         self.peers = peers
@@ -61,13 +59,13 @@ final class EventReporter {
     func reportProblems(_ own: [Problem]) {
         let roster = parts.records.roster
         let lost = (peers.isChosen ? roster.ids(.unreachable) : []).map { node in
-            let text = "node \(roster.label(node)) is unreachable from node \(registry.nodeID); check its machine and network"
+            let text = "node \(roster.label(node)) is unreachable from node \(parts.nodeID); check its machine and network"
             return Problem(.nodeLost, .critical, of: .node(node), since: 0, text)
         }
         for problem in (lost + own).prefix(Self.troublesMax) { peers.tellRecorder(EventExchange.line(.problem, problem.json)) }
 
-        guard registry.routes.endpointCount + registry.routes.remote.endpointCount > 0 else { return }
-        _ = inquiries.ask("troubles", registry.processes.workers.filter { !$0.isStalled }) { [unowned self] answer in
+        guard !parts.routes.isEmpty else { return }
+        _ = inquiries.ask("troubles", parts.workers.filter { !$0.isStalled }) { [unowned self] answer in
             let troubles = Self.elements(of: answer)
             for problem in troubles.filter({ $0["service"] == nil }).prefix(Self.troublesMax) {
                 peers.tellRecorder(EventExchange.line(.problem, problem))
@@ -80,7 +78,7 @@ final class EventReporter {
 
     /// Finds when an open tunnel of this node last received anything.
     func askLastHeard(_ done: @escaping (Instant) -> Void) {
-        _ = inquiries.ask("heard", registry.processes.workers.filter { !$0.isStalled }) { answer in
+        _ = inquiries.ask("heard", parts.workers.filter { !$0.isStalled }) { answer in
             let latest = Self.elements(of: answer).compactMap(\.integer).max() ?? 0
             done(Instant(nanoseconds: UInt64(clamping: latest)))
         }
@@ -92,10 +90,10 @@ final class EventReporter {
     }
 
     private func reportDeadService(of endpoint: String, tunnels: [JSONValue]) {
-        guard tunnels.count >= registry.routes.localCount(endpoint) else { return }
+        guard tunnels.count >= parts.routes.localCount(endpoint) else { return }
         let isUnhealthy = tunnels.contains { TunnelEntry.Service(rawValue: $0.text("service")) == .unhealthy }
         let sample = TrafficSample(cause: isUnhealthy ? .serviceUnhealthy : .serviceUnreachable)
-        let hasAllAgents = registry.routes.remote.listeners(of: endpoint) == 0
+        let hasAllAgents = parts.routes.remoteNodes(of: endpoint).isEmpty
         peers.tellRecorder(EventExchange.line(hasAllAgents ? .sample : .partlyDown, sample.json(endpoint: endpoint)))
     }
 }

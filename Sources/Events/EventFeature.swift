@@ -3,25 +3,23 @@
 //     routes, counters, problems ─► watches ─► ConditionBook ─► EventStore, EventExchange, Outbox
 
 import PikoBase
-import PikoControl
-import PikoDocuments
-import PikoFeatureSeam
+package import PikoControl
+package import PikoDocuments
+package import PikoFeatureSeam
 import PikoFleet
 import PikoHelperJobs
 import PikoJSON
-import PikoMemory
+package import PikoMemory
 import PikoOwners
 import PikoReactor
 import PikoServerSettings
-import PikoTelemetry
+package import PikoTelemetry
 
 /// A tick reviews everything every few seconds. Steps do the work that changes cause, a batch at a time.
-final class EventFeature: NodeFeature, OperationSource {
+package final class EventFeature: NodeFeature, OperationSource {
     /// The supervisor's current problems.
-    var nodeProblems: [Problem] = []
-    private let parts: NodeParts
-    private let lifecycle: Lifecycle
-    private let registry: Registry
+    package var nodeProblems: [Problem] = []
+    private let parts: any FeatureParts
     private let book: ConditionBook
     private let facts: NodeEndpointDirectory
     private let store: EventStore
@@ -64,19 +62,14 @@ final class EventFeature: NodeFeature, OperationSource {
     private static let sharedPerStep = 400
     private static let samplesMax = 4_096
 
-    init(
-        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, traffic: TrafficRegion?, inquiries: Inquiries,
-        helper: @escaping () -> HelperProcess.Program
-    ) {
+    package init(_ parts: any FeatureParts, owners: any FeatureOwners, traffic: TrafficRegion?, inquiries: Inquiries) {
         self.parts = parts
-        self.lifecycle = lifecycle
-        self.registry = registry
         book = ConditionBook()
-        facts = NodeEndpointDirectory(lifecycle: lifecycle, registry: registry, table: table)
+        facts = NodeEndpointDirectory(parts, owners: owners)
         store = EventStore(.events, in: parts.state)
-        visits = VisitHistory(parts, events: store) { name in lifecycle.setup.config.upstream.tenants.contains { $0.id == name } }
+        visits = VisitHistory(parts, events: store) { name in parts.config.upstream.tenants.contains { $0.id == name } }
         peers = EventExchange(parts, book: book)
-        reporter = EventReporter(parts, registry: registry, traffic: traffic, inquiries: inquiries, peers: peers)
+        reporter = EventReporter(parts, traffic: traffic, inquiries: inquiries, peers: peers)
         outages = OutageWatch(book, facts: facts)
         services = ServiceWatch(book, facts: facts)
         removals = RemovalWatch(book, facts: facts)
@@ -85,7 +78,7 @@ final class EventFeature: NodeFeature, OperationSource {
         outbox = Outbox(book)
         sender = WebhookSender(parts.loop, outbox: outbox) {
             // After `upgrade --binary`, the node's first folder may hold a version without this helper.
-            var program = helper()
+            var program = parts.helperProgram
             if let own = ProgramEnvironment.siblingPath("piko"), FileStamp(of: own) != nil { program.path = own }
             return program
         }
@@ -95,7 +88,7 @@ final class EventFeature: NodeFeature, OperationSource {
         peers.received = { [unowned self] in take($0, $1, from: $2) }
         peers.isPosting = { [sender] in sender.isSending }
         sender.delivered = { [unowned self] in share() }
-        registry.agentsChanged = { [unowned self] endpoint in
+        parts.routes.agentsChanged = { [unowned self] endpoint in
             outages.check(endpoint)
             stepSoon()
         }
@@ -106,7 +99,7 @@ final class EventFeature: NodeFeature, OperationSource {
             stepSoon()
         }
         parts.audited = { [unowned self] entry, caller in
-            let event = EventDocument(entry, by: caller, node: registry.nodeID, at: .now, number: Random.number())
+            let event = EventDocument(entry, by: caller, node: parts.nodeID, at: .now, number: Random.number())
             keep(EventLines.line(event, share: EventShare.audit))
             peers.release()
             stepSoon()
@@ -115,10 +108,10 @@ final class EventFeature: NodeFeature, OperationSource {
 
     // MARK: The node's events
 
-    func start() {
+    package func start() {
         isRunning = true
         store.start { ConditionFile.read(in: $0, into: book, &watched) }
-        visits.start(node: registry.nodeID)
+        visits.start(node: parts.nodeID)
         saved = (book.version, parts.loop.now)
         lastTick = parts.loop.now
         outages.patientUntil = UnixTime.now + OutageWatch.startPatience
@@ -126,7 +119,7 @@ final class EventFeature: NodeFeature, OperationSource {
         configurationChanged()
         peers.start()
         recordsStateChanged()
-        parts.calls.cluster()?.farewells.append { [unowned self] done in
+        parts.beforeLeaving { [unowned self] done in
             farewell = done
             isLeaving = true
             sender.isPaused = true
@@ -136,7 +129,7 @@ final class EventFeature: NodeFeature, OperationSource {
         ticker.schedule(after: Self.tickEvery)
     }
 
-    func stop() {
+    package func stop() {
         guard isRunning else { return }
         isRunning = false
         ticker.cancel()
@@ -148,13 +141,13 @@ final class EventFeature: NodeFeature, OperationSource {
         store.stop()
     }
 
-    func configurationChanged() {
+    package func configurationChanged() {
         facts.configurationChanged()
-        outbox.domain = lifecycle.setup.config.server.domain
-        sender.configure(lifecycle.setup.config.events)
+        outbox.domain = parts.config.server.domain
+        sender.configure(parts.config.events)
     }
 
-    func recordsStateChanged() {
+    package func recordsStateChanged() {
         guard isRunning else { return }
         let wasChosen = peers.isChosen
         peers.choose()
@@ -166,20 +159,20 @@ final class EventFeature: NodeFeature, OperationSource {
         stepSoon()
     }
 
-    func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+    package func receive(_ request: FeatureRequest, from process: WorkerProcess) {
         if case .visits(let reports) = request { return visits.take(reports) }
         guard case .inventory(let updates) = request else { return }
         tokens.apply(updates, from: process.worker, at: .now)
         stepSoon()
     }
 
-    func workerEnded(_ worker: UInt32) { tokens.apply([.reset], from: worker, at: .now) }
+    package func workerEnded(_ worker: UInt32) { tokens.apply([.reset], from: worker, at: .now) }
 
-    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
+    package func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
         guard let (cause, address) = process.link.receivedFields.tunnelEnd else { return }
-        sight.noteEnd(cause, tunnelsLeft: registry.routes.tunnelCount, at: parts.loop.now)
+        sight.noteEnd(cause, tunnelsLeft: parts.routes.localTunnelCount, at: parts.loop.now)
         if sight.hasLostPeers { reviewVantage() }
-        guard registry.routes.lookup(endpoint).entries.allSatisfy({ $0.tunnels == 0 }) else { return }
+        guard !parts.routes.hasLocalSession(endpoint) else { return }
         let host = VisibleText.escaping(String(address[..<(address.lastIndex(of: ":") ?? address.endIndex)]))
         // The recorder may lack the tenant's file.
         let end = AgentEnd(cause: facts.lockout(of: endpoint) ?? cause, place: host, time: .now)
@@ -190,7 +183,7 @@ final class EventFeature: NodeFeature, OperationSource {
         stepSoon()
     }
 
-    func pause(_ scope: PauseScope) {
+    package func pause(_ scope: PauseScope) {
         sender.isPaused = scope != .nothing
         visits.hurry(scope != .nothing)
         if scope != .everything { lastNewsDeadline = nil }
@@ -200,14 +193,14 @@ final class EventFeature: NodeFeature, OperationSource {
         step()
     }
 
-    var unfinishedWork: UnfinishedWork? {
+    package var unfinishedWork: UnfinishedWork? {
         if let lastNewsDeadline, parts.loop.now < lastNewsDeadline, peers.isBusy || visits.isCopying { return .brief }
         return sender.isSending ? .brief : nil
     }
 
     // MARK: Reports
 
-    var operations: [Operation] {
+    package var operations: [Operation] {
         let source = EventOperations(parts, store: store, book: book, sender: sender) { [unowned self] in
             noteWatching()
             return watched
@@ -215,12 +208,12 @@ final class EventFeature: NodeFeature, OperationSource {
         return source.operations + visits.operations
     }
 
-    var problems: [Problem] {
-        let ofPaths = flaps.problems(reporter: registry.nodeID, at: .now)
+    package var problems: [Problem] {
+        let ofPaths = flaps.problems(reporter: parts.nodeID, at: .now)
         return store.problems + visits.problems + sender.problems + ofPaths + tokens.problems(at: .now, user: facts.user(of:))
     }
 
-    func render(into metrics: inout MetricsWriter) {
+    package func render(into metrics: inout MetricsWriter) {
         metrics.gauge("piko_events_stored_bytes", "The size of this node's events.", store.storedBytes)
         metrics.counter("piko_events_dropped_bytes_total", "Events that were dropped early because the store was full.", store.lostBytes)
         visits.render(into: &metrics)
@@ -231,7 +224,7 @@ final class EventFeature: NodeFeature, OperationSource {
 
     /// Adds the last minute to an endpoint's status, and the start of its trouble as the history has it.
     /// If it is offline, also whose it is and why its agent has gone.
-    func explain(_ entry: inout EndpointEntry) {
+    package func explain(_ entry: inout EndpointEntry) {
         reporter.recent.complete(&entry)
         let endpoint = entry.name.whole
         entry.failingSince = start(of: .failing, endpoint)
@@ -262,14 +255,14 @@ final class EventFeature: NodeFeature, OperationSource {
         return Timestamp.text(unixNanoseconds: UInt64(clamping: condition.since.milliseconds) &* 1_000_000)
     }
 
-    /// A listed token that an agent uses gets one warning, with the list's advice.
-    func shareWarnings(with list: TokenList) {
-        tokens.renewal = { [unowned list] in list.renewal(ofToken: $0, tenant: $1) }
-        list.withoutConnected = tokens.withoutConnected
-    }
+    /// Adds this advice to the warning about a token that expires.
+    package func adviseRenewal(_ advice: @escaping (_ tokenID: String, _ tenant: String) -> String?) { tokens.renewal = advice }
 
-    func tokenEnd(of status: UserStatus) -> DateTime? {
-        tokens.end(of: status.user.name, at: status.online, after: .now).map { DateTime($0) }
+    /// Leaves out the tokens that agents use, because this feature warns about those.
+    package func withoutConnected(_ listed: [ListedToken]) -> [ListedToken] { tokens.withoutConnected(listed) }
+
+    package func tokenEnd(ofUser name: String, at endpoints: [String]) -> DateTime? {
+        tokens.end(of: name, at: endpoints, after: .now).map { DateTime($0) }
     }
 
     // MARK: Work
@@ -323,7 +316,7 @@ final class EventFeature: NodeFeature, OperationSource {
     private func reviewLostNodes(at now: UnixTime) {
         let roster = parts.records.roster
         let isComplete = !roster.live.isEmpty && roster.ids(.unreachable).isEmpty
-        outages.reviewLostNodes(live: roster.live.map(\.id) + [registry.nodeID], isComplete: isComplete, at: now)
+        outages.reviewLostNodes(live: roster.live.map(\.id) + [parts.nodeID], isComplete: isComplete, at: now)
     }
 
     private func tick() {
@@ -346,9 +339,9 @@ final class EventFeature: NodeFeature, OperationSource {
             services.review(at: now)
             history.review(at: now, absentNodes: absentNodes)
             // Nodes without a cluster key each record for themselves. Only the first of them speaks for all.
-            let own = registry.nodeID
+            let own = parts.nodeID
             let isFirst = parts.records.roster.isFirst(own)
-            if lifecycle.setup.config.events.isEnabled { outbox.review(at: now) { isFirst || $0 == own } } else { outbox.discard(at: now) }
+            if parts.config.events.isEnabled { outbox.review(at: now) { isFirst || $0 == own } } else { outbox.discard(at: now) }
         }
         share()
     }
@@ -360,7 +353,7 @@ final class EventFeature: NodeFeature, OperationSource {
 
     private func reviewVantage() {
         sight.notePeers(areLost: hasLostAllPeers, at: parts.loop.now)
-        let vantage = sight.vantage(of: registry.nodeID, at: parts.loop.now)
+        let vantage = sight.vantage(of: parts.nodeID, at: parts.loop.now)
         guard vantage != outages.vantage else { return }
         outages.change(to: vantage, at: .now)
         needsScan = true
@@ -372,7 +365,7 @@ final class EventFeature: NodeFeature, OperationSource {
         guard roster.live.isEmpty else { return false }
         if !roster.ids(.unreachable).isEmpty { return true }
         // The roster soon forgets a node without a record.
-        return registry.unreachableSince.contains { node, since in
+        return parts.routes.unreachableSince.contains { node, since in
             roster[node] == nil && !parts.records.isRemoved(node) && parts.loop.now - since < Problem.lossMemory
         }
     }
@@ -433,8 +426,8 @@ final class EventFeature: NodeFeature, OperationSource {
     /// Compares the whole book with the routes. A node's loss changes no route, and a restart forgets them all.
     private func scan() {
         for key in book.all(.outage).keys { outages.check(key.subject) }
-        for (endpoint, _) in registry.routes.localCounts { outages.check(endpoint) }
-        for endpoint in registry.routes.remote.endpoints { outages.check(endpoint) }
+        for endpoint in parts.routes.localEndpoints { outages.check(endpoint) }
+        for endpoint in parts.routes.remoteEndpoints { outages.check(endpoint) }
     }
 
     private func keep(_ line: [UInt8]) {

@@ -9,13 +9,13 @@ import PikoText
 
 /// A node answers with a line of its watched times, and then the stored lines.
 struct EventOperations: OperationSource {
-    private let parts: NodeParts
+    private let parts: any FeatureParts
     private let book: ConditionBook
     private let sender: WebhookSender
 
     static let service = "events"
 
-    init(_ parts: NodeParts, store: EventStore, book: ConditionBook, sender: WebhookSender, watched: @escaping () -> WatchedTime) {
+    init(_ parts: any FeatureParts, store: EventStore, book: ConditionBook, sender: WebhookSender, watched: @escaping () -> WatchedTime) {
         self.parts = parts
         self.book = book
         self.sender = sender

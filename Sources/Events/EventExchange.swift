@@ -52,7 +52,7 @@ final class EventExchange {
     var isPosting: () -> Bool = { false }
     private(set) var recorder = ""
     private(set) var dropped: UInt64 = 0
-    private let parts: NodeParts
+    private let parts: any FeatureParts
     private let book: ConditionBook
     private var peers: [String: Peer] = [:]
     private var chosenAt = Instant(nanoseconds: 0)
@@ -66,7 +66,7 @@ final class EventExchange {
     private static let handoverTime = Duration.seconds(2)
     private static let pullTimeMax = Duration.seconds(20)
 
-    init(_ parts: NodeParts, book: ConditionBook) {
+    init(_ parts: any FeatureParts, book: ConditionBook) {
         self.parts = parts
         self.book = book
     }
@@ -81,7 +81,7 @@ final class EventExchange {
     }
 
     var isChosen: Bool { recorder == parts.records.nodeID }
-    var hasAllBooks: Bool { parts.records.progress != .catchingUp && !peers.values.contains { $0.needsPull || $0.isPulling } }
+    var hasAllBooks: Bool { !parts.records.isCatchingUp && !peers.values.contains { $0.needsPull || $0.isPulling } }
     var isBusy: Bool { peers.values.contains { $0.isSending || $0.isDue } }
 
     /// Whether this node is chosen, and knows what the previous recorder knew.

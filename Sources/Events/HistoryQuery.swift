@@ -19,7 +19,7 @@ struct HistoryQuery {
 
     /// Asks for one line more than the page has, to learn whether another page follows.
     var question = EventQuestion()
-    private let parts: NodeParts
+    private let parts: any FeatureParts
 
     static func parameters(subject help: String) -> [Parameter] {
         let filters = [Parameter("subject", String.self, help), Parameter("since", DateTime.self, "Leave out earlier events.")]
@@ -27,7 +27,7 @@ struct HistoryQuery {
     }
 
     /// `others`: the further parameters that the caller reads.
-    init<Answer>(_ call: Call<NoInput, Answer>, _ parts: NodeParts, others: [String] = []) throws(Refusal) {
+    init<Answer>(_ call: Call<NoInput, Answer>, _ parts: any FeatureParts, others: [String] = []) throws(Refusal) {
         self.parts = parts
         let query = try ListQuery(call.query, others: ["subject", "since"] + others)
         guard query.search.isEmpty else { throw Refusal(field: "search", "events have no search; use subject") }
@@ -45,7 +45,8 @@ struct HistoryQuery {
     func ask<Answer>(_ service: String, for call: Call<NoInput, Answer>, page: @escaping (Result) -> Answer) {
         let request = question.json.documentBytes
         let nodes = [parts.records.nodeID] + parts.records.roster.live.map(\.id)
-        Gathering.ask(nodes, { parts.calls.call($0, service, request, done: $1) }) { (gathering: Gathering<[UInt8]>) in
+        Gathering.ask(nodes, { parts.calls.call($0, service, request, timeout: .seconds(5), done: $1) }) {
+            (gathering: Gathering<[UInt8]>) in
             let answers = gathering.answers.filter { !$0.value.isEmpty }
             if answers.isEmpty { return call.refuse(Refusal(.busy, "too many questions about events at once; try again")) }
             var result = merge(Array(answers.values))
