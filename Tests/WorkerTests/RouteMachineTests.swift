@@ -173,30 +173,30 @@ import Testing
             name: "several agents, and the next one is here",
             facts: facts {
                 $0.tunnels = 1
-                $0.agent = .here
+                $0.target = .turn(.here)
                 $0.workers = [entry(1), entry(2, tunnels: 5)]
             }, wanted: .serveHere),
         Row(
             name: "the next one is at a sibling",
             facts: facts {
                 $0.tunnels = 1
-                $0.agent = .at(worker: 2, isDirect: false)
+                $0.target = .turn(.at(worker: 2, isDirect: false))
             }, wanted: .move(to: 2)),
         Row(
             name: "the same, and the client was served here before",
             facts: facts {
                 $0.tunnels = 1
                 $0.isUnplaced = false
-                $0.agent = .at(worker: 2, isDirect: false)
+                $0.target = .turn(.at(worker: 2, isDirect: false))
             }, wanted: .relay(to: 2)),
         Row(
-            name: "the same, and the agent opens data connections", facts: facts { $0.agent = .at(worker: 2, isDirect: true) },
+            name: "the same, and the agent opens data connections", facts: facts { $0.target = .turn(.at(worker: 2, isDirect: true)) },
             wanted: .relay(to: 2)),
         Row(
             name: "an agent does not reach its service, and there is another", events: [.arrived, .unreached],
             facts: facts {
                 $0.tunnels = 2
-                $0.agent = .here
+                $0.target = .turn(.here)
             }, wanted: .serveHere),
         Row(
             name: "none does", events: [.arrived, .unreached],
@@ -226,6 +226,37 @@ import Testing
             name: "no service is healthy",
             facts: facts {
                 $0.tunnels = 1
+                $0.areUnhealthy = true
+            }, wanted: .refuse(.unreached)),
+        Row(name: "the client has logged in", facts: facts { $0.target = .login }, wanted: .followLogin),
+        Row(
+            name: "an agent here, but the client's listener may be elsewhere",
+            facts: facts {
+                $0.tunnels = 1
+                $0.target = .listener(.unknown)
+            }, wanted: .ask),
+        Row(
+            name: "the client's listener is at another node",
+            facts: facts {
+                $0.tunnels = 1
+                $0.target = .listener(.otherNode)
+            }, wanted: .sendToNode),
+        Row(
+            name: "it is at a sibling", facts: facts { $0.target = .listener(.agent(.at(worker: 2, isDirect: true))) },
+            wanted: .relay(to: 2)),
+        Row(
+            name: "it is reconnecting, and the request has looked once", events: [.arrived, .timeOver],
+            facts: facts {
+                $0.tunnels = 1
+                $0.target = .listener(.reconnecting(until: start + .seconds(2)))
+            }, wanted: .waitForListener(until: start + RouteMachine.declinedTime)),
+        Row(
+            name: "it has left, and another node sent the request", hop: .proven, facts: facts { $0.target = .listener(.notHere) },
+            wanted: .refuse(.backToNode)),
+        Row(
+            name: "no listener has a healthy service",
+            facts: facts {
+                $0.target = .listener(.nowhere)
                 $0.areUnhealthy = true
             }, wanted: .refuse(.unreached)),
         Row(name: "relayed, and served here", relaying: .once, facts: facts { $0.tunnels = 1 }, wanted: .serveHere),
@@ -311,7 +342,7 @@ import Testing
                 $0.canMove = chance(50)
                 $0.isUnplaced = $0.canMove && attempts == 0
                 $0.isDirect = chance(50)
-                if agentsLeft > 0 { $0.agent = chance(50) ? .here : .at(worker: 2, isDirect: $0.isDirect) }
+                if agentsLeft > 0 { $0.target = .turn(chance(50) ? .here : .at(worker: 2, isDirect: $0.isDirect)) }
                 $0.areUnhealthy = agentsLeft == 0 && chance(5)
                 $0.isInCluster = true
                 $0.areSilent = chance(5)
@@ -349,7 +380,7 @@ import Testing
             case .waitForStream:
                 now = now + .seconds(1)
                 return chance(20) ? .timeOver : .streamMayOpen
-            case .waitForAgent(_, let until):
+            case .waitForAgent(_, let until), .waitForListener(let until):
                 #expect(until > now && until < .never, "a wait without an end")
                 if chance(10) { return .waitRefused }
                 if chance(50) { return .agentMayBeBack }

@@ -44,6 +44,28 @@ struct Route {
         default: HTTPError(status: 502, reason: "upstream unreachable", cause: wasDropped ? .serviceDisconnected : .serviceUnreachable)
         }
     }
+
+    /// Takes one agent's turn, if the endpoint has several. If none is fit for the request, this notes that in the facts.
+    mutating func chooseAgent(
+        _ port: ProxyPort, _ endpoint: Endpoint, _ needs: RouteNeeds, isLocal: Bool, namesOnlyAgent: Bool, _ facts: inout RouteFacts
+    ) -> AgentSite? {
+        let unfit = needs.needsGRPC ? port.agents.withoutGRPC(endpoint) : []
+        chosen = port.agents.choose(
+            endpoint, tried: unfit.isEmpty ? tried : tried + unfit, isLocal: isLocal, affinity: needs.affinity,
+            namesOnlyAgent: namesOnlyAgent, isLinked: port.siblings.isLinked)
+        if let agent = chosen {
+            guard let worker = agent.worker else { return .here }
+            return .at(worker: worker, isDirect: agent.traits.contains(.direct))
+        }
+        if port.agents.areAll(.unhealthy, endpoint) {
+            facts.areUnhealthy = true
+            unreachedStatus = 503
+        } else if !unfit.isEmpty {
+            facts.areUnhealthy = true
+            if unfit.count == port.agents.agents(of: endpoint).count { unreachedStatus = 501 }
+        }
+        return nil
+    }
 }
 
 /// A request's way over other nodes.

@@ -7,6 +7,8 @@
 //                  ▼  │
 //                 waiting: for the supervisor's answer, for a stream, for an agent, for a connection to a node
 //
+// Affinity is one of the facts (`RouteTarget.listener`). The machine keeps no state for it.
+//
 // Invariants: a request that waits has a deadline. One that another node sent goes to no other node, and one that a worker relayed goes
 // on to at most one more. Each failure either uses up an attempt, a node or the patience, so that every request ends.
 
@@ -65,6 +67,8 @@ enum RouteDecision: Equatable, Sendable {
     case waitForStream
     /// An agent went away at `lostAt` and may come back; `timeOver` is due at `until`.
     case waitForAgent(lostAt: Instant, until: Instant)
+    /// The same for the client's listener. The endpoint may have other agents meanwhile.
+    case waitForListener(until: Instant)
     case refuse(RouteRefusal)
 }
 
@@ -80,66 +84,6 @@ enum RouteRefusal: Equatable, Sendable {
     case backToSibling
     /// The node that sent the request looks elsewhere.
     case backToNode
-}
-
-/// Where the agent is whose turn it is.
-enum AgentSite: Equatable, Sendable {
-    /// This worker can serve it.
-    case here
-    /// Another worker has its session. `isDirect`: its data connections will come to this worker too, so that clients need not move.
-    case at(worker: UInt32, isDirect: Bool)
-}
-
-/// What a decision depends on beside the request's own past.
-struct RouteFacts: Sendable {
-    var now = Instant(nanoseconds: 0)
-    /// The agent that the request is for; nil: there are no several to choose from, or it was at all of them.
-    var agent: AgentSite?
-    /// Set if the endpoint's affinity decides.
-    var sticky: StickyStep?
-    /// Whether there are agents, and none can serve the request: their service is not healthy, or they can't carry gRPC.
-    var areUnhealthy = false
-    /// Whether there are agents, and none of them answers. They are the last resort.
-    var areSilent = false
-    /// Whether the cluster has other nodes.
-    var isInCluster = false
-    /// Agents' sessions at this worker, and those whose agents open no data connections.
-    var tunnels = 0
-    var plainTunnels = 0
-    /// Data connections at this worker, and whether one is idle.
-    var dataConnections = 0
-    var hasIdleData = false
-    /// Whether agents open data connections for the endpoint, as far as it is known.
-    var isDirect = false
-    /// Workers with agents of the endpoint that clients can be sent to, as the supervisor said; nil: not known.
-    var workers: [RouteEntry]?
-    /// Whether the supervisor named others, which are about to end: their sessions are on the way to another worker.
-    var hasEndingWorkers = false
-    /// Whether the supervisor owes this worker a notice of the endpoint's next change.
-    var hasCurrentAnswer = true
-    /// Whether other nodes have agents of the endpoint.
-    var hasNodes = false
-    /// When the endpoint's last agent went away; nil: there is one, or that is long ago.
-    var lostAt: Instant?
-    /// How long a request waits for an agent to come back, and whether this node will still be there then.
-    var reconnectWait = Duration.zero
-    var isStaying = true
-    /// This worker, and how many share the clients.
-    var worker: UInt32 = 0
-    var workerCount = 1
-    /// Whether the client has logged in on an upstream connection that can take the request.
-    var hasLogin = false
-    /// Whether a body is still to be sent.
-    var hasBody = false
-    /// Whether the client's socket can go to another worker with this request, and whether it may do so to even out the load: no worker
-    /// served it yet.
-    var canMove = false
-    var isUnplaced = false
-    /// Whether the connection turns into a byte stream, for which a relay between workers is a poor carrier.
-    var becomesStream = false
-
-    /// Whether this worker can serve the endpoint, now or in a moment.
-    var isServedHere: Bool { tunnels > 0 || dataConnections > 0 }
 }
 
 /// The way of one request. Made anew for each.
@@ -160,14 +104,35 @@ struct RouteMachine: Sendable {
         case stale
     }
 
-    private enum State: Equatable, Sendable {
+    private enum State: Sendable {
         case deciding
         case serving
-        case asking
+        /// `isOptional`: this worker's agents may serve the request if the supervisor can't be asked.
+        case asking(isOptional: Bool)
         case waitingForStream
-        case waitingForAgent
+        /// `pollsUntil` is set if no notice may come. Until then, each `timeOver` starts a new round.
+        case waitingForAgent(pollsUntil: Instant?)
         case waitingForNode
         case over
+    }
+
+    /// What the request has found out since it last waited for an agent.
+    private struct Round: Sendable {
+        /// How often agents of this worker were tried.
+        var ownAttempts = 0
+        var declines = 0
+        /// When this worker's agents took no stream, and would not before long: their sessions are about to end.
+        var stoppedAt: Instant?
+        /// Whether the supervisor's answer is newer than what went wrong last.
+        var isAnswered = false
+        var areNodesExhausted = false
+        /// Whether an agent could not reach its service: who asks next is told so, and waits for nobody.
+        var wasUnreached = false
+        /// Whether a node declined that has an agent, as this node thought: the agent is on its way elsewhere, most likely.
+        var wasDeclinedByNode = false
+
+        /// Whether an agent was not where the routes said.
+        var hasOutdatedRoutes: Bool { wasDeclinedByNode || stoppedAt != nil || declines >= RouteMachine.declinesMax }
     }
 
     /// How long a session may be on its way from one worker to another.
@@ -182,51 +147,36 @@ struct RouteMachine: Sendable {
     let relaying: Relaying
     let hop: Hop
     private var state = State.deciding
-    /// Whether the supervisor's answer is newer than what went wrong last.
-    private(set) var isAnswered = false
-    /// How often agents of this worker were tried.
-    private var ownAttempts = 0
-    private var declines = 0
-    /// When this worker's agents took no stream, and would not before long: their sessions are about to end.
-    private var stoppedAt: Instant?
+    private var round = Round()
     /// When the patience with an agent that went away ends.
     private var patience: Instant?
     /// When a request that waits for a stream goes back to its sender; nil: it waits until the routing timeout.
     private(set) var returnsAt: Instant?
-    private var areNodesExhausted = false
-    /// Whether an agent could not reach its service: who asks next is told so, and waits for nobody.
-    private(set) var wasUnreached = false
-    /// Whether a node declined that has an agent, as this node thought: the agent is on its way elsewhere, most likely.
-    private var wasDeclinedByNode = false
-    /// Whether the request began to wait although the supervisor would not report a new agent.
-    private var waitsWithoutNotice = false
-    /// Whether it waits for its client's listener, while others could serve it.
-    private(set) var waitsForListener = false
-    /// Whether only affinity made it ask the supervisor.
-    private var wasStickyQuestion = false
 
     init(relaying: Relaying = .none, hop: Hop = .none) {
         self.relaying = relaying
         self.hop = hop
     }
 
-    /// Whether others said that they have no agent, or this worker's own took nothing, though each was known to have one. News of a
-    /// change may have been overtaken, so nobody may wake the request.
-    private var isOutdated: Bool { waitsWithoutNotice || wasDeclinedByNode || stoppedAt != nil || declines >= Self.declinesMax }
+    var isAnswered: Bool { round.isAnswered }
+    var wasUnreached: Bool { round.wasUnreached }
 
     /// Whether the request has waited for an agent that did not come back.
     var hasWaited: Bool { patience != nil }
 
     /// Whether all is tried afresh after the event: an agent may be back, or a node that declined may have one again.
     func startsAfresh(_ event: RouteEvent, at now: Instant) -> Bool {
-        guard state == .waitingForAgent else { return false }
-        return event == .agentMayBeBack || event == .timeOver && (waitsForListener || isOutdated && now < patience ?? .never)
+        switch (event, state) {
+        case (.agentMayBeBack, .waitingForAgent): true
+        case (.timeOver, .waitingForAgent(let pollsUntil?)): now < pollsUntil
+        default: false
+        }
     }
 
     /// Begins again, for another endpoint. `isAnswered`: the supervisor has nothing more to say about it.
     mutating func restart(isAnswered: Bool) {
         state = .deciding
-        self.isAnswered = isAnswered
+        round.isAnswered = isAnswered
     }
 
     /// What to do next. Called for every event, and decides every request's way.
@@ -234,87 +184,81 @@ struct RouteMachine: Sendable {
         _ event: RouteEvent, _ facts: RouteFacts, using random: inout some RandomNumberGenerator
     ) -> RouteDecision {
         guard isExpected(event) else { return .stay }
+        let decision: RouteDecision
         if startsAfresh(event, at: facts.now) {
-            isAnswered = false
-            areNodesExhausted = false
-            wasDeclinedByNode = false
-            ownAttempts = 0
-            declines = 0
-            stoppedAt = nil
-            wasUnreached = false
-            let decision = decide(facts, using: &random)
-            note(decision)
-            return decision
+            round = Round()
+            decision = decide(facts, using: &random)
+        } else {
+            decision = take(event, facts) ?? decide(facts, using: &random)
         }
-        let decision = take(event, facts, using: &random)
-        note(decision)
+        note(decision, facts)
         return decision
     }
 
     /// Whether the event can still concern the request.
     private func isExpected(_ event: RouteEvent) -> Bool {
-        switch event {
-        case .routesKnown, .questionRefused: state == .asking
-        case .streamMayOpen: state == .waitingForStream
-        case .agentMayBeBack, .waitRefused: state == .waitingForAgent
-        case .nodesExhausted, .nodeUnreachable: state == .waitingForNode
-        case .arrived, .noStream, .siblingUnreachable, .siblingDeclined, .broke, .unreached, .nodeDeclined: state != .over
-        case .timeOver: state != .over && state != .serving
+        switch (event, state) {
+        case (_, .over), (.timeOver, .serving): false
+        case (.arrived, _), (.timeOver, _), (.noStream, _), (.broke, _), (.unreached, _): true
+        case (.siblingUnreachable, _), (.siblingDeclined, _), (.nodeDeclined, _): true
+        case (.routesKnown, .asking), (.questionRefused, .asking): true
+        case (.streamMayOpen, .waitingForStream): true
+        case (.agentMayBeBack, .waitingForAgent), (.waitRefused, .waitingForAgent): true
+        case (.nodesExhausted, .waitingForNode), (.nodeUnreachable, .waitingForNode): true
+        default: false
         }
     }
 
-    private mutating func take(
-        _ event: RouteEvent, _ facts: RouteFacts, using random: inout some RandomNumberGenerator
-    ) -> RouteDecision {
+    /// Records the event. Returns a decision if the event leaves no way to choose.
+    private mutating func take(_ event: RouteEvent, _ facts: RouteFacts) -> RouteDecision? {
         switch event {
         case .arrived: break
-        case .routesKnown: isAnswered = true
+        case .routesKnown: round.isAnswered = true
         case .questionRefused:
-            // What this worker knows may be out of date, but it is enough to serve a sticky client.
-            guard facts.sticky != nil || facts.isServedHere && wasStickyQuestion else { return withoutAgent(facts) }
-            isAnswered = true
+            guard canServeWithoutAnswer(facts) else { return withoutAgent(facts) }
+            round.isAnswered = true
         case .siblingUnreachable: return withoutAgent(facts)
         case .noStream(let mayOpen):
-            ownAttempts -= 1
+            round.ownAttempts -= 1
             // The busy connections may carry endless responses, and the sender can try the node that has the session.
             returnsAt = hop != .none && facts.tunnels == 0 ? returnsAt ?? facts.now + Self.busyTime : nil
             if mayOpen { return .waitForStream }
-            stoppedAt = facts.now
-        case .streamMayOpen, .broke, .nodeDeclined, .agentMayBeBack: isAnswered = false
+            round.stoppedAt = facts.now
+        case .streamMayOpen, .broke, .agentMayBeBack: round.isAnswered = false
         case .waitRefused: patience = facts.now
         case .siblingDeclined:
-            isAnswered = false
-            declines += 1
+            round.isAnswered = false
+            round.declines += 1
             // The table has an agent there, but nothing is behind it: it is about to come back, most likely.
-            if declines >= Self.declinesMax { return withoutAgent(facts, lostAt: facts.now) }
+            if round.declines >= Self.declinesMax { return withoutAgent(facts, lostAt: facts.now) }
         case .unreached:
-            wasUnreached = true
-            if facts.agent == nil, facts.sticky == nil { return afterUnreached(facts) }
+            round.wasUnreached = true
+            if facts.target.agent == nil, !facts.target.isListener { return afterUnreached(facts) }
         case .nodesExhausted:
-            areNodesExhausted = true
-            if wasUnreached, facts.agent == nil { return .refuse(.unreached) }
-        case .nodeUnreachable: break
-        case .timeOver:
-            if state == .waitingForStream, returnsAt != nil { return withoutAgent(facts) }
-            guard state == .waitingForAgent else { return .refuse(.timedOut) }
-            patience = facts.now
-            return withoutAgent(facts)
+            round.areNodesExhausted = true
+            if round.wasUnreached, facts.target.agent == nil { return .refuse(.unreached) }
+        case .nodeUnreachable: round.wasDeclinedByNode = true
+        case .nodeDeclined:
+            round.isAnswered = false
+            round.wasDeclinedByNode = true
+        case .timeOver: return giveUpWaiting(facts)
         }
-        if event == .nodeUnreachable || event == .nodeDeclined { wasDeclinedByNode = true }
-        return decide(facts, using: &random)
+        return nil
     }
 
-    private mutating func note(_ decision: RouteDecision) {
+    /// Enters the state that follows from the decision.
+    private mutating func note(_ decision: RouteDecision, _ facts: RouteFacts) {
         switch decision {
         case .stay: break
         case .serveHere:
             state = .serving
-            ownAttempts += 1
+            round.ownAttempts += 1
         case .relay, .followLogin: state = .serving
-        case .ask: state = .asking
+        case .ask: state = .asking(isOptional: facts.target.isListener)
         case .sendToNode: state = .waitingForNode
         case .waitForStream: state = .waitingForStream
-        case .waitForAgent: state = .waitingForAgent
+        case .waitForAgent: state = .waitingForAgent(pollsUntil: mustPoll(facts) ? patience : nil)
+        case .waitForListener: state = .waitingForAgent(pollsUntil: .never)
         case .move, .refuse: state = .over
         }
     }
@@ -322,29 +266,34 @@ struct RouteMachine: Sendable {
     // MARK: Rules
 
     private mutating func decide(_ facts: RouteFacts, using random: inout some RandomNumberGenerator) -> RouteDecision {
-        waitsForListener = false
-        wasStickyQuestion = facts.sticky == .ask
-        if facts.hasLogin { return .followLogin }
-        if let step = facts.sticky { return follow(step, facts) }
+        switch facts.target {
+        case .anyAgent, .turn: chooseWay(facts, using: &random)
+        case .listener(let site): reachListener(at: site, facts)
+        case .login: .followLogin
+        }
+    }
+
+    /// Any of the endpoint's agents may serve the request.
+    private mutating func chooseWay(_ facts: RouteFacts, using random: inout some RandomNumberGenerator) -> RouteDecision {
         if relaying != .none, facts.isServedHere || !facts.hasBody || relaying == .last {
             // The worker that relayed a request without a body looks again itself. One with a body may have sent some of it, so this
             // worker sends it on: its session moved away while the request was on its way.
-            return facts.isServedHere && stoppedAt == nil ? .serveHere : withoutAgent(facts)
+            return facts.isServedHere && round.stoppedAt == nil ? .serveHere : withoutAgent(facts)
         }
         // A request whose agent broke tries each session of this worker once, and then the other workers.
-        let avoidsOwn = ownAttempts > 0 && ownAttempts >= max(facts.tunnels, facts.hasIdleData ? 2 : 0)
-        let isServed = !avoidsOwn && stoppedAt == nil && (facts.tunnels > 0 || facts.hasIdleData)
-        let isLastResort = facts.isServedHere && stoppedAt == nil
-        if facts.areUnhealthy || facts.areSilent, facts.isInCluster, facts.workers == nil, !isAnswered { return .ask }
+        let avoidsOwn = round.ownAttempts > 0 && round.ownAttempts >= max(facts.tunnels, facts.hasIdleData ? 2 : 0)
+        let isServed = !avoidsOwn && round.stoppedAt == nil && (facts.tunnels > 0 || facts.hasIdleData)
+        let isLastResort = facts.isServedHere && round.stoppedAt == nil
+        if facts.areUnhealthy || facts.areSilent, facts.isInCluster, facts.workers == nil, !round.isAnswered { return .ask }
         if facts.areSilent, afterUnreached(facts) == .sendToNode { return .sendToNode }
         if facts.areUnhealthy {
-            wasUnreached = true
+            round.wasUnreached = true
             return afterUnreached(facts)
         }
-        if let agent = facts.agent, stoppedAt == nil { return serve(by: agent, facts) }
+        if case .turn(let agent) = facts.target, round.stoppedAt == nil { return serve(by: agent, facts) }
         guard let workers = facts.workers else {
             if isServed { return .serveHere }
-            if !isAnswered { return .ask }
+            if !round.isAnswered { return .ask }
             return isLastResort ? .serveHere : withoutAgent(facts)
         }
         if isServed {
@@ -355,7 +304,7 @@ struct RouteMachine: Sendable {
             else { return .serveHere }
             return .move(to: other)
         }
-        let hasNodes = hop == .none && !areNodesExhausted && facts.hasNodes
+        let hasNodes = hop == .none && !round.areNodesExhausted && facts.hasNodes
         if let other = SiblingChoice.other(
             workers, self: facts.worker, workers: facts.workerCount, withData: !hasNodes, using: &random)
         {
@@ -368,24 +317,38 @@ struct RouteMachine: Sendable {
         return isLastResort ? .serveHere : withoutAgent(facts)
     }
 
-    /// The endpoint has affinity.
-    private mutating func follow(_ step: StickyStep, _ facts: RouteFacts) -> RouteDecision {
-        switch step {
-        case .ask: return .ask
-        case .here:
-            guard let agent = facts.agent, stoppedAt == nil else { return withoutAgent(facts) }
-            return serve(by: agent, facts)
-        case .node where !areNodesExhausted: return .sendToNode
-        case .wait(let deadline):
-            waitsForListener = true
+    /// Only the client's listener may serve the request.
+    private mutating func reachListener(at site: ListenerSite, _ facts: RouteFacts) -> RouteDecision {
+        switch site {
+        case .unknown: return .ask
+        case .agent(let agent): return round.stoppedAt == nil ? serve(by: agent, facts) : withoutAgent(facts)
+        case .otherNode where !round.areNodesExhausted: return .sendToNode
+        case .reconnecting(let deadline):
             // No notice comes when a node is reachable again, or when a sibling's session begins to serve.
-            return .waitForAgent(lostAt: facts.now, until: min(deadline, facts.now + Self.declinedTime))
-        case .decline: return .refuse(relaying == .none ? .backToNode : .backToSibling)
-        case .node, .nowhere:
-            if facts.areUnhealthy { wasUnreached = true }
+            return .waitForListener(until: min(deadline, facts.now + Self.declinedTime))
+        case .notHere: return .refuse(relaying == .none ? .backToNode : .backToSibling)
+        case .otherNode, .nowhere:
+            if facts.areUnhealthy { round.wasUnreached = true }
             // A node may have agents that it has not announced.
             let decision = afterUnreached(facts)
-            return wasUnreached || decision == .sendToNode ? decision : withoutAgent(facts)
+            return round.wasUnreached || decision == .sendToNode ? decision : withoutAgent(facts)
+        }
+    }
+
+    /// What this worker knows may be out of date, but it is enough to serve a sticky client.
+    private func canServeWithoutAnswer(_ facts: RouteFacts) -> Bool {
+        if facts.target.isListener { return true }
+        guard case .asking(let isOptional) = state else { return false }
+        return isOptional && facts.isServedHere
+    }
+
+    private mutating func giveUpWaiting(_ facts: RouteFacts) -> RouteDecision {
+        switch state {
+        case .waitingForStream where returnsAt != nil: return withoutAgent(facts)
+        case .waitingForAgent:
+            patience = facts.now
+            return withoutAgent(facts)
+        default: return .refuse(.timedOut)
         }
     }
 
@@ -397,7 +360,7 @@ struct RouteMachine: Sendable {
 
     /// None of this node's agents reaches its service. Those of others may.
     private func afterUnreached(_ facts: RouteFacts) -> RouteDecision {
-        hop == .none && relaying == .none && !areNodesExhausted && facts.hasNodes ? .sendToNode : .refuse(.unreached)
+        hop == .none && relaying == .none && !round.areNodesExhausted && facts.hasNodes ? .sendToNode : .refuse(.unreached)
     }
 
     private mutating func serve(at other: UInt32, _ facts: RouteFacts, _ workers: [RouteEntry]) -> RouteDecision {
@@ -415,13 +378,13 @@ struct RouteMachine: Sendable {
         if relaying != .none {
             // The other worker can't send a body again, so it stays here for as long as an agent may come back. But a node can, and
             // the agent may come back at another node.
-            if facts.hasBody, hop == .none, let lostAt = lostAt ?? facts.lostAt ?? stoppedAt, let wait = wait(facts, since: lostAt) {
+            if facts.hasBody, hop == .none, let lostAt = lostAt ?? facts.lostAt ?? round.stoppedAt, let wait = wait(facts, since: lostAt) {
                 return wait
             }
             return .refuse(.backToSibling)
         }
         if hop != .none { return .refuse(.backToNode) }
-        let lostAt = lostAt ?? facts.lostAt ?? stoppedAt ?? (wasDeclinedByNode ? facts.now : nil)
+        let lostAt = lostAt ?? facts.lostAt ?? round.stoppedAt ?? (round.wasDeclinedByNode ? facts.now : nil)
         if let lostAt, let wait = wait(facts, since: lostAt) { return wait }
         return .refuse(.noAgent)
     }
@@ -430,9 +393,10 @@ struct RouteMachine: Sendable {
     private mutating func wait(_ facts: RouteFacts, since lostAt: Instant, atLeast: Duration = .zero) -> RouteDecision? {
         let deadline = min(lostAt + max(facts.reconnectWait, atLeast), patience ?? .never)
         guard facts.isStaying, facts.now < deadline else { return nil }
-        waitsForListener = false
         patience = deadline
-        waitsWithoutNotice = !facts.hasCurrentAnswer
-        return .waitForAgent(lostAt: lostAt, until: isOutdated ? min(deadline, facts.now + Self.declinedTime) : deadline)
+        return .waitForAgent(lostAt: lostAt, until: mustPoll(facts) ? min(deadline, facts.now + Self.declinedTime) : deadline)
     }
+
+    /// Whether nobody may wake a waiting request: the supervisor would not report a new agent, or its report may have been overtaken.
+    private func mustPoll(_ facts: RouteFacts) -> Bool { !facts.hasCurrentAnswer || round.hasOutdatedRoutes }
 }

@@ -105,19 +105,18 @@ final class Router {
         if endpoint.wasLostInDrain || hasTriedDrainingNode { route.isAfterDrain = true }
         let needs = client.needs
         var facts = facts(endpoint, needs, origin)
-        if needs.isSticky, !facts.hasLogin { chooseListener(after: event, endpoint, needs, origin, into: &facts) }
-        if facts.sticky == nil, !facts.hasLogin { chooseAgent(endpoint, needs, origin, isLocal: isLocal(origin), into: &facts) }
+        facts.target = chooseTarget(after: event, endpoint, needs, origin, &facts)
         let decision = route.machine.next(event, facts, using: &port.routes.random)
         if case .stay = decision { return }
         stopWaiting()
         // A data connection or a chosen agent serves the request without a lookup. But only a watched endpoint's agents are cached.
-        if !endpoint.isWatched, facts.isServedHere || facts.agent != nil { port.ask(endpoint, for: nil) }
+        if !endpoint.isWatched, facts.isServedHere || facts.target.agent != nil { port.ask(endpoint, for: nil) }
         switch decision {
         case .stay: break
         case .serveHere:
             let choice = CarrierChoice(
                 port: port, endpoint: endpoint, needs: needs, origin: origin, client: client.clientAddress,
-                onlyAgent: facts.sticky == nil ? nil : route.chosen?.place)
+                onlyAgent: facts.target.isListener ? route.chosen?.place : nil)
             serveHere(client, choice)
         case .followLogin: followLogin(client, origin)
         case .ask:
@@ -130,8 +129,9 @@ final class Router {
             wait(for: .stream, at: endpoint)
             if let deadline = route.machine.returnsAt { client.limitRouting(until: deadline) } else { client.limitRouting() }
         case .waitForAgent(let lostAt, let until):
-            if !route.machine.waitsForListener { endpoint.noteLoss(at: lostAt) }
+            endpoint.noteLoss(at: lostAt)
             waitForAgent(client, endpoint, until: until)
+        case .waitForListener(let until): waitForAgent(client, endpoint, until: until)
         case .refuse(let refusal): client.refuse(refusal)
         }
     }
@@ -145,8 +145,6 @@ final class Router {
     private func facts(_ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin) -> RouteFacts {
         var facts = port.routes.facts(endpoint)
         facts.now = port.context.loop.now
-        facts.hasLogin = login?.suits(endpoint, needs, client: client?.clientAddress.ip) ?? false
-        if facts.hasLogin, case .sibling(let sibling)? = login?.route.way { facts.hasLogin = port.siblings.isLinked(sibling) }
         facts.reconnectWait = port.config.reconnectWait.time(isAfterDrain: route.isAfterDrain)
         facts.isInCluster = !port.nodes.isEmpty
         if route.nodes.isUnreachable, facts.lostAt == nil { facts.lostAt = port.nodes.lostAt(endpoint.remote) }
@@ -160,57 +158,32 @@ final class Router {
         return facts
     }
 
-    /// Finds the client's listener, if the endpoint has several.
-    private func chooseListener(
-        after event: RouteEvent, _ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin, into facts: inout RouteFacts
-    ) {
-        route.sticky.session = nil
-        if event == .waitRefused { route.sticky.patience = facts.now }
-        if endpoint.route == nil, needsCurrentList(after: event, endpoint) { return facts.sticky = .ask }
-        guard let list = endpoint.listeners.list else { return }
-        let routing = StickyRouting(
-            port: port, endpoint: endpoint, list: list, needs: needs, origin: origin, facts: facts,
-            waitTime: ListenerSession.waitTime(isAfterDrain: route.isAfterDrain))
-        facts.sticky = routing.step(&route, skipsThisNode: false)
-        let stays = facts.sticky == .here && routing.staysAtWorker(route, isLocal: isLocal(origin))
-        // A mark that nobody takes would count as its agent's load for good.
-        if facts.sticky != nil, isLocal(origin), !stays { _ = port.agents.takeMark(endpoint) }
-        guard facts.sticky == .here else { return route.chosen = nil }
-        chooseAgent(endpoint, needs, origin, isLocal: stays, into: &facts)
-        guard facts.agent == nil else { return }
-        route.sticky.session = nil
-        facts.sticky = routing.step(&route, skipsThisNode: true)
+    /// Who should serve the request. If no agent is fit for it, this also sets `areUnhealthy`.
+    private func chooseTarget(
+        after event: RouteEvent, _ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin, _ facts: inout RouteFacts
+    ) -> RouteTarget {
+        if canFollowLogin(endpoint, needs) { return .login }
+        if needs.isSticky {
+            let routing = StickyRouting(
+                port: port, endpoint: endpoint, needs: needs, origin: origin, isLocal: isLocal(origin), now: facts.now,
+                isStaying: facts.isStaying, waitTime: ListenerSession.waitTime(isAfterDrain: route.isAfterDrain))
+            if let site = routing.locateListener(after: event, &route, &facts) { return .listener(site) }
+        }
+        guard let agent = route.chooseAgent(port, endpoint, needs, isLocal: isLocal(origin), namesOnlyAgent: false, &facts) else {
+            return .anyAgent
+        }
+        return .turn(agent)
     }
 
-    /// Even a worker that could serve the request must know whether the client's listener is elsewhere.
-    private func needsCurrentList(after event: RouteEvent, _ endpoint: Endpoint) -> Bool {
-        switch event {
-        case .routesKnown, .questionRefused: false
-        case .arrived: !route.machine.isAnswered
-        case .agentMayBeBack: true
-        default: endpoint.listeners.list != nil
-        }
+    /// Whether the client has logged in on an upstream connection that can take the request.
+    private func canFollowLogin(_ endpoint: Endpoint, _ needs: RouteNeeds) -> Bool {
+        guard login?.suits(endpoint, needs, client: client?.clientAddress.ip) == true else { return false }
+        guard case .sibling(let sibling)? = login?.route.way else { return true }
+        return port.siblings.isLinked(sibling)
     }
 
     /// A request that was relayed or has just moved came for an agent of this worker.
     private func isLocal(_ origin: Origin) -> Bool { origin.isRelayed || origin.moves > 0 && !hasServed && route.tried.isEmpty }
-
-    /// Takes one agent's turn, if the endpoint has several.
-    private func chooseAgent(_ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin, isLocal: Bool, into facts: inout RouteFacts) {
-        let unfit = needs.needsGRPC ? port.agents.withoutGRPC(endpoint) : []
-        route.chosen = port.agents.choose(
-            endpoint, tried: unfit.isEmpty ? route.tried : route.tried + unfit, isLocal: isLocal, affinity: needs.affinity,
-            namesOnlyAgent: facts.sticky != nil, isLinked: port.siblings.isLinked)
-        if let agent = route.chosen {
-            facts.agent = agent.worker.map { .at(worker: $0, isDirect: agent.traits.contains(.direct)) } ?? .here
-        } else if port.agents.areAll(.unhealthy, endpoint) {
-            facts.areUnhealthy = true
-            route.unreachedStatus = 503
-        } else if !unfit.isEmpty {
-            facts.areUnhealthy = true
-            if unfit.count == port.agents.agents(of: endpoint).count { route.unreachedStatus = 501 }
-        }
-    }
 
     private func followLogin(_ client: any RouterClient, _ origin: Origin) {
         guard let login else { return }

@@ -1,25 +1,10 @@
-// Gathers the facts for `ListenerChoice`, and turns its outcome into a step of the `RouteMachine` (docs/dev/affinity.md).
+// Finds a sticky client's listener with `ListenerChoice`. The `RouteMachine` learns only where it is (docs/dev/affinity.md).
 
 import PikoBase
 import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoServerSettings
-
-/// Where a request goes whose endpoint has affinity and several listeners.
-enum StickyStep: Equatable, Sendable {
-    /// The list of listeners is out of date.
-    case ask
-    /// To one of this node's sessions.
-    case here
-    case node
-    /// Its listener may be back by then.
-    case wait(until: Instant)
-    /// Its listener has just left this node, so the sender must look again.
-    case decline
-    /// No session in the list can have it.
-    case nowhere
-}
 
 /// What a worker knows about the listeners of one endpoint.
 struct EndpointListeners {
@@ -33,7 +18,7 @@ struct EndpointListeners {
     var deadlines: [UInt64: Instant] = [:]
 }
 
-/// The state of one such request.
+/// The state of one request for an endpoint with affinity.
 struct StickyRoute {
     /// The session that it is meant for.
     var session: ListenerSession?
@@ -53,35 +38,66 @@ struct StickyRoute {
     }
 }
 
-/// One decision about one request.
+/// One search for the listener of one request.
 struct StickyRouting {
     let port: ProxyPort
     let endpoint: Endpoint
-    let list: ListenerList
     let needs: RouteNeeds
     let origin: Origin
-    let facts: RouteFacts
+    /// Whether the request came here for an agent of this worker.
+    let isLocal: Bool
+    let now: Instant
+    let isStaying: Bool
     /// How long requests wait for a session that is not where the list says.
     let waitTime: Duration
 
-    private func choice(_ route: borrowing Route) -> ListenerChoice {
-        ListenerChoice(
-            list: list, affinity: needs.affinity, isForwarded: origin.isOurs && !route.sticky.isStranded,
-            mayWait: facts.isStaying && facts.now < route.sticky.patience, now: facts.now)
+    /// Nil if the request is routed as without affinity, because there is only one listener or the list does not decide.
+    func locateListener(after event: RouteEvent, _ route: inout Route, _ facts: inout RouteFacts) -> ListenerSite? {
+        route.sticky.session = nil
+        if event == .waitRefused { route.sticky.patience = now }
+        if endpoint.route == nil, needsCurrentList(after: event, route) { return .unknown }
+        guard let list = endpoint.listeners.list, choice(list, route).isDecisive else { return nil }
+
+        let elsewhere = siteElsewhere(list, &route, skipsThisNode: false)
+        let stays = elsewhere == nil && staysAtWorker(list, route)
+        // A mark that nobody takes would count as its agent's load for good.
+        if isLocal, !stays { _ = port.agents.takeMark(endpoint) }
+        if let elsewhere {
+            route.chosen = nil
+            return elsewhere
+        }
+        if let agent = route.chooseAgent(port, endpoint, needs, isLocal: stays, namesOnlyAgent: true, &facts) { return .agent(agent) }
+        route.sticky.session = nil
+        return siteElsewhere(list, &route, skipsThisNode: true) ?? .nowhere
     }
 
-    /// Whether only this worker's agents count. `isLocal`: the request came here for one of them.
-    func staysAtWorker(_ route: borrowing Route, isLocal: Bool) -> Bool {
+    /// Even a worker that could serve the request must know whether the client's listener is elsewhere.
+    private func needsCurrentList(after event: RouteEvent, _ route: borrowing Route) -> Bool {
+        switch event {
+        case .routesKnown, .questionRefused: false
+        case .arrived: !route.machine.isAnswered
+        case .agentMayBeBack: true
+        default: endpoint.listeners.list != nil
+        }
+    }
+
+    private func choice(_ list: ListenerList, _ route: borrowing Route) -> ListenerChoice {
+        ListenerChoice(
+            list: list, affinity: needs.affinity, isForwarded: origin.isOurs && !route.sticky.isStranded,
+            mayWait: isStaying && now < route.sticky.patience, now: now)
+    }
+
+    /// Whether only this worker's agents count.
+    private func staysAtWorker(_ list: ListenerList, _ route: borrowing Route) -> Bool {
         guard origin.isRelayed else { return isLocal && needs.affinity == .none && !endpoint.tunnels.isEmpty }
         if route.machine.relaying == .last { return true }
         // The session may have gone to another worker while the request was on its way.
-        return !endpoint.tunnels.isEmpty && !port.data.succession.isRetiring && !choice(route).hasFreshDeparture
+        return !endpoint.tunnels.isEmpty && !port.data.succession.isRetiring && !choice(list, route).hasFreshDeparture
     }
 
-    /// Nil if the list does not decide. `skipsThisNode`: none of its agents can have the request.
-    func step(_ route: inout Route, skipsThisNode: Bool) -> StickyStep? {
-        let choice = choice(route)
-        guard choice.isDecisive else { return nil }
+    /// Nil if the best session is at this node. `skipsThisNode`: none of this node's agents can take the request.
+    private func siteElsewhere(_ list: ListenerList, _ route: inout Route, skipsThisNode: Bool) -> ListenerSite? {
+        let choice = choice(list, route)
         let outcome = choice.choose { session in
             guard let node = session.node else { return skipsThisNode ? .failed : state(ofLocal: session) }
             return state(of: session, at: node, route.nodes, refusers: route.sticky.refusers)
@@ -89,18 +105,18 @@ struct StickyRouting {
         switch outcome {
         case .none: return .nowhere
         case .use(let session):
-            if origin.hop != .none, sendsBack(session) { return .decline }
+            if origin.hop != .none, sendsBack(session, list) { return .notHere }
             route.sticky.session = session
-            return session.node == nil ? .here : .node
+            return session.node == nil ? nil : .otherNode
         case .wait(let session):
             let deadline = session.departure?.deadline ?? beginWait(for: session)
             if !choice.isForwarded {
-                route.sticky.patience = min(route.sticky.patience, facts.now + ListenerSession.waitTime(isAfterDrain: true))
-                return .wait(until: min(deadline, route.sticky.patience))
+                route.sticky.patience = min(route.sticky.patience, now + ListenerSession.waitTime(isAfterDrain: true))
+                return .reconnecting(until: min(deadline, route.sticky.patience))
             }
-            guard needs.hasBody, origin.hop == .none else { return .decline }
+            guard needs.hasBody, origin.hop == .none else { return .notHere }
             route.sticky.isStranded = true
-            return step(&route, skipsThisNode: skipsThisNode)
+            return siteElsewhere(list, &route, skipsThisNode: skipsThisNode)
         }
     }
 
@@ -114,7 +130,7 @@ struct StickyRouting {
     }
 
     /// Silence is not gossiped, so the node that sent the request must be told to try another replica.
-    private func sendsBack(_ session: ListenerSession) -> Bool {
+    private func sendsBack(_ session: ListenerSession, _ list: ListenerList) -> Bool {
         guard session.node == nil, state(ofLocal: session) == .silent else { return false }
         return list.sessions.contains { $0.node != nil && $0.departure == nil }
     }
@@ -130,17 +146,17 @@ struct StickyRouting {
     private func state(of session: ListenerSession, at id: String, _ route: borrowing NodeRoute, refusers: [String]) -> SessionState {
         if refusers.contains(id) || !route.mayTryAnother { return .failed }
         guard let node = port.nodes.node(id), node.address != nil, !route.tried.contains(id) else { return missing(session) }
-        if let lostAt = port.nodes.unreachableSince(node) { return facts.now < lostAt + waitTime ? missing(session) : .failed }
+        if let lostAt = port.nodes.unreachableSince(node) { return now < lostAt + waitTime ? missing(session) : .failed }
         guard port.nodes.doubts(node) else { return .ready }
         return missing(session) == .failed ? .failed : .doubtful
     }
 
     private func missing(_ session: ListenerSession) -> SessionState {
-        facts.now < endpoint.listeners.deadlines[session.agent] ?? facts.now + waitTime ? .missing : .failed
+        now < endpoint.listeners.deadlines[session.agent] ?? now + waitTime ? .missing : .failed
     }
 
     private func beginWait(for session: ListenerSession) -> Instant {
-        let deadline = endpoint.listeners.deadlines[session.agent] ?? facts.now + waitTime
+        let deadline = endpoint.listeners.deadlines[session.agent] ?? now + waitTime
         endpoint.listeners.deadlines[session.agent] = deadline
         return deadline
     }
