@@ -1,10 +1,8 @@
 """A fleet of devices: enrolment, renewal, revocation, the inventory and remote configuration."""
 # ruff: noqa: F811
 
-import base64
 import contextlib
 import csv
-import hashlib
 import io
 import json
 import os
@@ -28,6 +26,7 @@ from peer.http1 import request, wait_until
 from peer.secure import connect_flags
 from programs import LIBC, SLOW, metric
 from support.confinement import CLONE_NEWNS, MS_PRIVATE, MS_REC
+from support.device_tokens import base64url, request_token
 from support.fleets import fleet, output, piko, web  # noqa: F401
 from support.ports import free_port
 from support.reload import changed, wait_for_generations
@@ -40,20 +39,10 @@ def until(condition, what="condition"):
     return wait_until(condition, 40 * SLOW, what, every=0.05)
 
 
-def base64url(data):
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
 def ask_token(node, key, credential, nonce=None):
-    """The exchange as RFC 9449 has it, by PyJWT. Returns the status and the answer. The same arguments give the same proof."""
-    def post(headers):
-        answer = request(node.upstream, "POST", target="/piko/v1/token", host="piko", headers=headers)
-        return answer.status, json.loads(answer.body)
-    jwk = {"kty": "OKP", "crv": "Ed25519", "x": base64url(key.public_key().public_bytes_raw())}
-    claims = {"jti": "1", "htm": "POST", "htu": "/piko/v1/token", "iat": 0, "nonce": nonce or post([])[1]["nonce"],
-              "ath": base64url(hashlib.sha256(credential.encode()).digest())}
-    proof = jwt.encode(claims, key, algorithm="EdDSA", headers={"typ": "dpop+jwt", "jwk": jwk})
-    return post([("Authorization", f"DPoP {credential}"), ("DPoP", proof)])
+    """Returns the status and the answer."""
+    answer = request_token(node, key, credential, nonce)
+    return answer.status, json.loads(answer.body)
 
 
 def test_a_device_can_serve_only_its_own_endpoints(fleet, web, peers):

@@ -185,7 +185,7 @@ final class PortAuthentication {
 
 extension PortAuthentication {
     /// Agents retry soon after a 503, so they return when their user is resumed.
-    private func refusal(_ error: AuthenticationError, _ all: Authentications) -> HTTPError {
+    func refusal(_ error: AuthenticationError, _ all: Authentications) -> HTTPError {
         all.refused(error, by: self)
         let status = error != .suspended ? 401 : role == .agent ? 503 : 403
         return HTTPError(status: status, reason: error.text, cause: error.cause, hint: error.hint)
@@ -198,14 +198,22 @@ extension PortAuthentication {
         at target: @autoclosure () -> TenantTarget? = nil
     ) throws(HTTPError) -> TokenPermission? {
         do throws(AuthenticationError) {
-            guard isEnabled, let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
-            let permits = endpoint.map { permission.endpoints.permits($0) } ?? permission.endpoints.isUnlimited
-            guard permits else { throw .notPermitted }
-            try all.refuseRevoked(permission)
-            return permission
+            return try permission(head, bytes, toUse: endpoint, all)
         } catch {
             return try invite(reaching: target(), after: error, head, bytes, all)
         }
+    }
+
+    /// Like `authorise`, for a caller that must know what is wrong with the token. That caller passes the error to `refusal`.
+    @inline(__always)
+    func permission(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, toUse endpoint: [UInt8]?, _ all: Authentications
+    ) throws(AuthenticationError) -> TokenPermission? {
+        guard isEnabled, let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
+        let permits = endpoint.map { permission.endpoints.permits($0) } ?? permission.endpoints.isUnlimited
+        guard permits else { throw .notPermitted }
+        try all.refuseRevoked(permission)
+        return permission
     }
 
     /// Refuses a request without any good token, whose endpoint is not known.

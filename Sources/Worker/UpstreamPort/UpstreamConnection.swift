@@ -108,7 +108,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 name = try Self.name(endpoint, ofTenant: tenant.id)
             }
             tokens = port.authentications.devices.keys(for: head.credential("Bearer", in: bytes), beside: tokens)
-            permission = try tokens.authorise(head, bytes, endpoint: Array(endpoint.utf8), port.authentications)
+            permission = try authorise(endpoint, tokens, bytes)
             if let tenant, !tenant.access.admits(peer.ip) { throw TenantTable.notAllowed }
             if tenant?.isSuspended == true { throw TenantTable.suspended(status: 503) }
             // An HTTP proxy cuts quiet connections, and a data connection can't carry pings.
@@ -145,6 +145,21 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             return respondError(HTTPError(status: 503, reason: "this node is rebalancing its agents; try another node"))
         }
         tunnel = port.tunnels.register(self, endpoint: name, terms)
+    }
+
+    private func authorise(_ endpoint: String, _ tokens: PortAuthentication, _ bytes: Span<UInt8>) throws(HTTPError) -> TokenPermission? {
+        do throws(AuthenticationError) {
+            return try tokens.permission(head, bytes, toUse: Array(endpoint.utf8), port.authentications)
+        } catch {
+            if error == .suspended || error == .invalid(.revoked) { reportLockout(error.cause) }
+            throw tokens.refusal(error, port.authentications)
+        }
+    }
+
+    /// Adds `x-piko-cause` to the next response, although the causes of tokens are otherwise hidden. Only an agent whose token has a
+    /// valid signature can be locked out, so strangers learn nothing.
+    func reportLockout(_ cause: FailureCause) {
+        responseEdits.fields += "x-piko-cause: \(cause.name)\r\n".utf8
     }
 
     /// The supervisor refused a host or port.

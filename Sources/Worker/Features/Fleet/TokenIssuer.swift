@@ -24,19 +24,23 @@ struct TokenIssuer {
         let bytes = agent.withHeadBytes { [UInt8](copying: $0) }
         let head = agent.head
         guard ReservedPath.text(bytes.span.extracting(head.path(in: bytes.span))) == DeviceProof.path else { return false }
-        answer(head, bytes.span, from: peer) { [weak agent] status, answer in
+        answer(head, bytes.span, from: peer) { [weak agent] status, answer, lockout in
             let body = answer.documentBytes
+            if let lockout { agent?.reportLockout(lockout) }
             agent?.respond(status: status, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
         }
         return true
     }
 
-    /// Calls `done` once, with the status and the body, at once or later.
-    private func answer(_ head: borrowing Head, _ bytes: Span<UInt8>, from peer: PeerAddress, done: @escaping (Int, JSONValue) -> Void) {
+    /// Calls `done` once, at once or later.
+    private func answer(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, from peer: PeerAddress,
+        done: @escaping (_ status: Int, _ body: JSONValue, _ lockout: FailureCause?) -> Void
+    ) {
         let config = port.authentications.devices.config
-        func refuse(_ status: Int, _ text: String) {
+        func refuse(_ status: Int, _ text: String, lockout: FailureCause? = nil) {
             port.telemetry.count(fleet: .tokensRefused)
-            done(status, JSONValue(fields: ["error": .string(text)]))
+            done(status, JSONValue(fields: ["error": .string(text)]), lockout)
         }
         // An unknown tenant gets the same answers as a known one, so that strangers can't find out which tenants exist.
         let id = String(decoding: (try? TenantTable.claim(head, bytes)) ?? [], as: UTF8.self)
@@ -45,7 +49,7 @@ struct TokenIssuer {
         }
         func giveNonce() {
             let nonce = keys.nonce(at: SystemClock.unixSeconds, from: proofs.origin)
-            done(401, JSONValue(fields: ["error": .string(FleetKeys.Refusal.needsNonce.text), "nonce": .string(nonce)]))
+            done(401, JSONValue(fields: ["error": .string(FleetKeys.Refusal.needsNonce.text), "nonce": .string(nonce)]), nil)
         }
         let life = UInt64(clamping: config.tokenLife.components.seconds)
         let issue: FleetKeys.Issue
@@ -54,12 +58,13 @@ struct TokenIssuer {
                 credential: head.credential("DPoP", in: bytes), proof: head.value(named: "dpop", in: bytes) ?? [],
                 revoked: port.authentications.revoked, now: SystemClock.unixSeconds, life: life)
         } catch {
-            return error == .needsNonce ? giveNonce() : refuse(401, error.text)
+            if error == .needsNonce { return giveNonce() }
+            return refuse(401, error.text, lockout: error == .revoked ? .tokenRevoked : nil)
         }
         proofs.spend(issue.proofDigest, from: issue.nonceOrigin) { [self] isFirstUse in
             guard isFirstUse else { return giveNonce() }
             let tenants = port.authentications.tenants
-            if tenants.named(id)?.isSuspended == true { return refuse(503, "tenant suspended") }
+            if tenants.named(id)?.isSuspended == true { return refuse(503, "tenant suspended", lockout: .tenantSuspended) }
             guard tenants.admits(id) else { return refuse(401, "unknown tenant") }
             if tenants.named(id)?.access.admits(peer.ip) == false { return refuse(403, "address not allowed") }
             if id.isEmpty, issue.isEnrolment, port.authentications.users.table.covers(device: issue.device) {
@@ -70,7 +75,7 @@ struct TokenIssuer {
             }
             note(issue, tenant: id, peer, port.telemetry)
             let grant = issue.grant.map { JSONValue.string($0) }
-            done(200, JSONValue(fields: ["token": .string(issue.token), "expires_in": JSONValue(unsigned: life), "grant": grant]))
+            done(200, JSONValue(fields: ["token": .string(issue.token), "expires_in": JSONValue(unsigned: life), "grant": grant]), nil)
         }
     }
 
