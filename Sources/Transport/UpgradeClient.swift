@@ -5,7 +5,7 @@
 // the Upgrade field, though a server that knows both takes the raw bytes: servers that read the field with gorilla/websocket, the
 // original Piko among them, stop at the "/" of the other name.
 
-internal import PikoBase
+package import PikoBase
 internal import PikoMemory
 public import PikoReactor
 public import PikoWire
@@ -153,6 +153,8 @@ public final class UpgradeClient: ChannelDelegate {
     private var refusalBytes = 0
     /// Whether a refusal came from something in front of the server. Every Piko, the original too, answers `{"error":"…"}`.
     package private(set) var isRefusalForeign = false
+    /// The cause that a refusal states.
+    package private(set) var refusalCause: FailureCause?
 
     /// The most of a refusal's body that is read.
     private static let bodyBytesMax = 4_096
@@ -351,6 +353,7 @@ public final class UpgradeClient: ChannelDelegate {
         var message = String(decoding: body.prefix(Self.bodyBytesMax).filter { $0 >= 0x20 }, as: UTF8.self)
         let prefix = "{\"error\":\""
         isRefusalForeign = !head.contains(.xPikoCause) && !message.hasPrefix(prefix)
+        refusalCause = input.withSpan(0..<head.length) { head.statedCause(in: $0) }
         if message.hasPrefix(prefix), let end = message.dropFirst(prefix.count).firstIndex(of: "\"") {
             message = String(message.dropFirst(prefix.count)[..<end])
         }

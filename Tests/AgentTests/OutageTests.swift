@@ -55,10 +55,22 @@ import Testing
     }
 
     @Test func aSuspensionDiffersFromADrain() {
+        #expect(ConnectError(status: 503, text: "", cause: .tokenRevoked).failure == .suspended)
+        #expect(ConnectError(status: 503, text: "", cause: .tenantSuspended).failure == .suspended)
+        #expect(ConnectError(status: 503, text: "", cause: .draining).failure == .draining)
+        #expect(ConnectError(status: 503, text: "status 503: too many tunnels").failure == .refused(status: 503))
+    }
+
+    @Test func theCauseCountsAndNotTheText() {
+        let error = ConnectError(status: 503, text: "status 503: user suspended: draining", cause: .tunnelLimit)
+        #expect(error.failure == .refused(status: 503))
+    }
+
+    @Test func thePreviousReleaseStatesSomeCausesOnlyInWords() {
         #expect(ConnectError(status: 503, text: "status 503: user suspended").failure == .suspended)
         #expect(ConnectError(status: 503, text: "cannot get a token: status 503: tenant suspended").failure == .suspended)
-        #expect(ConnectError(status: 503, text: "status 503: draining").failure == .draining)
-        #expect(ConnectError(status: 503, text: "status 503: too many tunnels").failure == .refused(status: 503))
+        #expect(ConnectError(status: 401, text: "status 401: invalid token (your invite is revoked)").isRevoked)
+        #expect(ConnectError(status: 401, text: "status 401: the device or its enrolment token is revoked").isRevoked)
     }
 
     @Test func aDrainedNodeGetsTwoAttemptsAfterEachWait() {
@@ -69,8 +81,8 @@ import Testing
     }
 
     @Test func onlyARefusalOfTheWholeTokenIsALockout() {
-        #expect(ConnectError(status: 503, text: "status 503: user suspended").isLockout)
-        #expect(ConnectError(status: 401, text: "status 401: the device or its enrolment token is revoked").isLockout)
+        #expect(ConnectError(status: 503, text: "", cause: .tokenRevoked).isLockout)
+        #expect(ConnectError(status: 401, text: "", cause: .tokenRevoked).isLockout)
         #expect(!ConnectError(status: 401, text: "status 401: endpoint not permitted").isLockout)
     }
 

@@ -8,6 +8,7 @@ internal import PikoCrypto
 internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoTransport
 internal import PikoTunnels
 internal import PikoWire
 
@@ -192,7 +193,7 @@ final class DeviceIdentity {
                 let text = VisibleText.escaping(String((reason ?? answer["error"]?.string ?? "no reason given").prefix(200)))
                 throw ConnectError(
                     status: response.status, text: "cannot get a token: status \(response.status): \(text)",
-                    isForeign: answer["error"]?.string == nil)
+                    isForeign: answer["error"]?.string == nil, cause: response.statedCause)
             } catch {
                 finish(server, error)
             }

@@ -93,7 +93,7 @@ enum LoginCommand {
         let url = login.url.settingText
         let text = String(decoding: response.headBytes + body, as: UTF8.self).lowercased()
         if response.status == 401 {
-            let isRevoked = text.split(whereSeparator: \.isNewline).contains("x-piko-hint: the token is revoked")
+            let isRevoked = ConnectError(status: response.status, text: text, cause: response.statedCause).isRevoked
             if isRevoked || message == "expired token" {
                 let reason = isRevoked ? "it is revoked" : message
                 throw ProgramError("\(url) refused the token (\(reason)); ask its operator for a new one from piko users invite")

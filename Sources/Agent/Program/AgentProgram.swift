@@ -207,8 +207,8 @@ final class AgentProgram: UpdateHost {
         hangupTimer = CallbackTimer(context.loop) { [unowned self] in
             guard machine.isServing else { return }
             // Revoking an SSH user also removes the token's file, so the agent may not hear the server's reason.
-            let (failures, file) = (listeners.watches.compactMap(\.failure), config.connect.token.file)
-            let isRevoked = failures.contains { $0.pieces(between: "is revoked)").count > 1 || !file.isEmpty && FileAccess.isMissing(file) }
+            let file = config.connect.token.file
+            let isRevoked = listeners.watches.contains(where: \.isRevoked) || !file.isEmpty && FileAccess.isMissing(file)
             if isRevoked { context.logger.warn(.main, "the token is revoked, so this session ends") }
             if Console.isOutputClosed || isRevoked { send(.terminate) } else { hangupTimer?.schedule(after: .milliseconds(500)) }
         }

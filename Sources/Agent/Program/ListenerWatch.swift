@@ -49,6 +49,8 @@ final class ListenerWatch {
     }
     /// The latest tunnel failure, until the next connection.
     private(set) var failure: String?
+    /// Whether the server has refused the token as revoked, since the last connection.
+    private(set) var isRevoked = false
 
     init(_ config: ListenerConfig) {
         endpoint = config.endpointID
@@ -85,11 +87,13 @@ final class ListenerWatch {
             self.server = server
             clientURL = url.flatMap(Self.validURL)
             failure = nil
+            isRevoked = false
         case .certificates(let missing): missingCertificates = missing
         case .claimed(let addresses): claimed = addresses
         case .refused(let server, let error) where error.description.contains(ClaimRefusal.prefix):
             fail("Cannot connect to \(server): \(error)")
         case .refused(let server, let error):
+            if error.isRevoked { isRevoked = true }
             let hint: String? = UpgradeHints.hint(.upstream, status: error.status, message: error.description)
             let name = ListenerHint.permittedName(for: endpoint, message: error.description)
             fail("Cannot connect to \(server): \(error); \(name ?? hint ?? Self.usualHint)")

@@ -1,8 +1,8 @@
 // What the error response of an agent, sibling or node says about the request.
 
-internal import PikoBase
+package import PikoBase
 internal import PikoMemory
-internal import PikoWire
+package import PikoWire
 
 /// Reads `x-piko-node` and `x-piko-cause`.
 enum UpstreamVerdict {
@@ -18,9 +18,20 @@ enum UpstreamVerdict {
 
     /// The cause that an error response names. Services can only blame themselves, or refuse a visitor as their agent could.
     static func cause(_ head: borrowing Head, _ bytes: Span<UInt8>, _ passage: Passage) -> FailureCause? {
-        guard let field = head.firstValue(of: .xPikoCause) else { return nil }
-        let cause = FailureCause.allCases.first { equalsIgnoringCase(bytes, field, $0.name) }
-        if (401..<500).contains(head.status), cause?.isAgentsRefusal == true { return cause }
-        return passage.isOurs || head.status >= 500 && cause?.isOfService == true ? cause : nil
+        guard let cause = head.statedCause(in: bytes) else { return nil }
+        if (401..<500).contains(head.status), cause.isAgentsRefusal { return cause }
+        return passage.isOurs || head.status >= 500 && cause.isOfService ? cause : nil
     }
+}
+
+extension Head {
+    /// The value of `x-piko-cause`. Nil without that header, and for the causes of later versions.
+    func statedCause(in bytes: Span<UInt8>) -> FailureCause? {
+        guard let field = firstValue(of: .xPikoCause) else { return nil }
+        return FailureCause.allCases.first { equalsIgnoringCase(bytes, field, $0.name) }
+    }
+}
+
+extension ClientResponse {
+    package var statedCause: FailureCause? { head.statedCause(in: headBytes.span) }
 }

@@ -1,7 +1,7 @@
 // Connections to the server: TCP, a proxy's tunnel where one is on the way, TLS where its URL is an https one, then an HTTP upgrade,
 // within one time limit. The agent's sessions and data connections and the connections of `forward` are made here.
 
-internal import PikoBase
+package import PikoBase
 package import PikoConfig
 internal import PikoCrypto
 package import PikoReactor
@@ -17,10 +17,15 @@ package struct ConnectError: Error, CustomStringConvertible {
     var isObstructed: Bool = false
     /// Whether a CDN, an ingress or a proxy has answered in the server's place.
     var isForeign: Bool = false
+    /// Why the server refused, if it says so in `x-piko-cause`.
+    var cause: FailureCause?
 }
 
 extension ConnectError {
-    package init(status: Int?, text: String, isForeign: Bool = false) { self.init(status: status, description: text, isForeign: isForeign) }
+    package init(status: Int?, text: String, isForeign: Bool = false, cause: FailureCause? = nil) {
+        let cause = cause ?? PreviousRelease.cause(ofRefusal: text, status: status)
+        self.init(status: status, description: text, isForeign: isForeign, cause: cause)
+    }
 }
 
 /// What is asked of the server.
@@ -481,6 +486,7 @@ package final class ConnectAttempt {
     }
 
     private func upgraded(_ result: Result<Upgraded, UpgradeFailure>, over socket: Channel, peer: SocketAddress?, local: SocketAddress?) {
+        let cause = upgrade?.refusalCause
         let isForeign = upgrade.take()?.isRefusalForeign ?? false
         switch result {
         case .success(let upgraded):
@@ -502,7 +508,7 @@ package final class ConnectAttempt {
             }
             if mayRetry(after: failure), connector.loop.now < deadline { return startAnew() }
             let text = connector.explain?(failure.text, token) ?? failure.text
-            failed(ConnectError(status: failure.status, text: text, isForeign: isForeign), at: peer)
+            failed(ConnectError(status: failure.status, text: text, isForeign: isForeign, cause: cause), at: peer)
         }
     }
 

@@ -1,6 +1,6 @@
 // What a tunnel reports to its owner.
 
-internal import PikoText
+internal import PikoBase
 
 /// A change in one tunnel. `server` is the configured "host:port".
 package enum TunnelEvent {
@@ -26,12 +26,18 @@ extension ConnectError {
         // Only a proxy's 407 must be retried slowly, because it may lock an account.
         if isForeign, status != 407 { return .outage }
         // Servers answer a suspended agent with 503, because agents of Piko v0.9 exit after a 403.
-        if status == 503, description.contains(" suspended") { return .suspended }
-        return status == 503 && description.contains(": draining") ? .draining : .refused(status: status)
+        // A user's suspension counts as a revocation of the token, and differs from it only in that status.
+        return switch (status, cause) {
+        case (503, .tenantSuspended), (503, .tokenRevoked): .suspended
+        case (503, .draining): .draining
+        default: .refused(status: status)
+        }
     }
 
+    package var isRevoked: Bool { status == 401 && cause == .tokenRevoked }
+
     /// Whether the server would refuse this token for every endpoint.
-    var isLockout: Bool { failure == .suspended || status == 401 && description.contains(" is revoked") }
+    var isLockout: Bool { failure == .suspended || isRevoked }
 
     /// Whether another attempt may succeed without a change of configuration. A foreign 404 may also mean a wrong URL.
     package var isTransient: Bool {

@@ -273,7 +273,7 @@ class Connector:
         elif status == 401:
             hint = f"{hint}; ask its operator for a new token".removeprefix("; ")
         text = printable(f"{self.url} answered {status}: {reason}; {hint}".removesuffix("; "))
-        if reason == "draining":
+        if status == 503 and answer.head.get("x-piko-cause") == "draining":
             return Draining(text)
         return Outage(text) if status in (408, 500, 503) else Refused(text, status)
 
