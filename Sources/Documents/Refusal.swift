@@ -1,4 +1,4 @@
-// Why an operation was refused. Every entrance shows the same message.
+// Why an operation was refused. Every interface shows the same message.
 
 /// A refusal. Branch on its kind, never on its words.
 public struct Refusal: Error, Equatable, Sendable {

@@ -35,7 +35,7 @@ package struct Caller {
     }
 }
 
-/// A request as any entrance hands it to the table.
+/// A request as any interface hands it to the table.
 package struct OperationRequest {
     package let caller: Caller
     /// The name in the path.

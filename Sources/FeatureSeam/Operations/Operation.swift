@@ -14,7 +14,7 @@ package typealias ControlCommand = (_ request: JSONValue, _ reply: @escaping (JS
 
 /// One thing that an operator can ask or change.
 package struct Operation {
-    package enum Entrance: Hashable {
+    package enum Route: Hashable {
         /// The path is below /api/v1/, and "{name}" in it stands for a name. The control socket reaches these routes too.
         case api(method: String, path: String)
         /// A command of the control socket.
@@ -30,7 +30,7 @@ package struct Operation {
 
     /// The name of its function in generated clients.
     package let id: String
-    package let entrance: Entrance
+    package let route: Route
     package let standing: APICall.Standing
     /// The audit log's word for a change, such as "user.revoke".
     package let action: String?
@@ -43,11 +43,11 @@ package struct Operation {
 
     /// A route of the API. A change always needs an admin key.
     package init<Input, Answer>(
-        _ id: String, _ entrance: Entrance, for standing: APICall.Standing = .reader, audit action: String? = nil,
+        _ id: String, _ route: Route, for standing: APICall.Standing = .reader, audit action: String? = nil,
         parameters: [Parameter] = [], _ summary: String, run: @escaping (Call<Input, Answer>) throws -> Void
     ) {
         self.id = id
-        self.entrance = entrance
+        self.route = route
         self.standing = action == nil ? standing : max(standing, .admin)
         self.action = action
         self.summary = summary
@@ -82,7 +82,7 @@ package struct Operation {
 
     /// Its method, if it is a route of the API at this path.
     package func method(at segments: [String]) -> String? {
-        guard case .api(let method, let path) = entrance else { return nil }
+        guard case .api(let method, let path) = route else { return nil }
         let matches = path.split(separator: "/").elementsEqual(segments) { $0 == "{name}" ? !$1.isEmpty : $0 == $1 }
         return matches ? method : nil
     }

@@ -1,4 +1,4 @@
-// An operation's answer on its way back to an entrance.
+// An operation's answer on its way back to an interface.
 
 package import PikoDocuments
 package import PikoJSON

@@ -11,7 +11,7 @@ import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
 
-/// The node's entrances for operators.
+/// The node's interfaces for operators.
 final class APIRouter: NodeFeature {
     private enum Outcome: CaseIterable {
         case ok, denied, busy, failed
@@ -54,7 +54,7 @@ final class APIRouter: NodeFeature {
         }
     }
 
-    // MARK: Entrances
+    // MARK: Interfaces
 
     /// A line of the control socket.
     func answer(_ line: JSONValue, _ reply: @escaping (JSONValue) -> Void) {

@@ -19,20 +19,20 @@ extension APITarget {
 
 extension Operation {
     var isDryRun: Bool {
-        guard case .api(_, let path) = entrance else { return false }
+        guard case .api(_, let path) = route else { return false }
         return path.hasSuffix("/dry-run")
     }
 
     /// The row of a change, and the row of its dry run. That has a path of its own, because a server might ignore a parameter and
     /// make the change.
     static func withDryRun<Input, Answer>(
-        _ id: String, _ entrance: (String) -> Entrance, _ path: String, audit action: String, parameters: [Parameter] = [],
+        _ id: String, _ route: (String) -> Route, _ path: String, audit action: String, parameters: [Parameter] = [],
         _ summary: String, run: @escaping (Call<Input, Answer>, ChangeMode) throws -> Void
     ) -> [Operation] {
         let trial = "Check \(id) and report whom it would let in or shut out. Nothing changes."
         return [
-            Operation(id, entrance(path), audit: action, parameters: parameters, summary) { try run($0, .write) },
-            Operation(id + "DryRun", entrance(path + "/dry-run"), for: .admin, parameters: parameters, trial) { try run($0, .dryRun) },
+            Operation(id, route(path), audit: action, parameters: parameters, summary) { try run($0, .write) },
+            Operation(id + "DryRun", route(path + "/dry-run"), for: .admin, parameters: parameters, trial) { try run($0, .dryRun) },
         ]
     }
 }

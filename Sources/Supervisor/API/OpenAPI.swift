@@ -12,7 +12,7 @@ struct OpenAPI {
 
     init(_ operations: [Operation]) {
         for operation in operations where operation.standing < .controlSocket {
-            guard case .api(let method, let path) = operation.entrance else { continue }
+            guard case .api(let method, let path) = operation.route else { continue }
             let member = JSONMember(method.lowercased(), describe(operation, method: method, path: path))
             let item = (paths["/" + path] ?? .null).updating([member])
             paths = paths.updating([JSONMember("/" + path, item)])

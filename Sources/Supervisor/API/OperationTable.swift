@@ -56,7 +56,7 @@ struct OperationTable {
         throw Refusal(field: parameter, "is not supported, and nothing has changed; \(advice)")
     }
 
-    private func find(_ entrance: Operation.Entrance) -> Operation? { operations.first { $0.entrance == entrance } }
+    private func find(_ route: Operation.Route) -> Operation? { operations.first { $0.route == route } }
 
     private func run(_ operation: Operation, _ request: OperationRequest, _ reply: @escaping (Reply) -> Void) {
         guard request.caller.standing >= operation.standing else { return reply(Reply(Self.denial(needing: operation.standing))) }

@@ -50,10 +50,10 @@ struct TenantOperations: OperationSource {
             Operation("getUsage", .get("tenants/{name}/usage"), "Total a tenant's usage over all nodes.", run: showUsage),
         ]
             + Operation.withDryRun(
-                "putTenant", Operation.Entrance.put, "tenants/{name}", audit: "tenant.put", parameters: [.ifMatch, .ifNoneMatch],
+                "putTenant", Operation.Route.put, "tenants/{name}", audit: "tenant.put", parameters: [.ifMatch, .ifNoneMatch],
                 "Add a tenant, or replace its settings. The keys of a tenant's file adopt that tenant.", run: put)
             + Operation.withDryRun(
-                "changeTenant", Operation.Entrance.patch, "tenants/{name}", audit: "tenant.change", parameters: [.ifMatch],
+                "changeTenant", Operation.Route.patch, "tenants/{name}", audit: "tenant.change", parameters: [.ifMatch],
                 "Change, suspend or resume a tenant. The body is a JSON merge patch, so null removes a key.", run: patch)
     }
 

@@ -25,13 +25,13 @@ struct RuleOperations: OperationSource {
     var operations: [Operation] {
         [Operation("listRules", .get("rules"), parameters: ListQuery.parameters(), "List the rules in force at this node.", run: list)]
             + Operation.withDryRun(
-                "addRule", Operation.Entrance.post, "rules", audit: "rule.add",
+                "addRule", Operation.Route.post, "rules", audit: "rule.add",
                 "Guard the endpoints of a pattern. If it has a rule already, its other keys stay and its lists grow.", run: add)
             + Operation.withDryRun(
-                "setRule", Operation.Entrance.put, "rules/{name}", audit: "rule.set",
+                "setRule", Operation.Route.put, "rules/{name}", audit: "rule.set",
                 "Replace the rule of a pattern in one step, or add it.", run: set)
             + Operation.withDryRun(
-                "removeRule", Operation.Entrance.delete, "rules/{name}", audit: "rule.remove",
+                "removeRule", Operation.Route.delete, "rules/{name}", audit: "rule.remove",
                 "Remove the rule that was added for a pattern.", run: remove)
     }
 

@@ -21,7 +21,7 @@ final class Entrances {
     private var isJudged = false
     private let quotas: QuotaAccount
     private let key: [UInt8]
-    private var ports: [EntranceRules] = []
+    private var ports: [PortRules] = []
     /// For each port, whether the supervisor counts the connections of each address.
     private var countsAddresses: [Bool] = []
     private(set) var roles: PortRoles
@@ -60,7 +60,7 @@ final class Entrances {
         isJudged = config.trustedProxies.isConfigured
         roles = PortRoles(config)
         let table = PortSettings.table(config)
-        ports = table.map { EntranceRules("\($0.kind.name)", $0.entrance, headerTime: $0.headerTimeout, key: key) }
+        ports = table.map { PortRules("\($0.kind.name)", $0.entrance, headerTime: $0.headerTimeout, key: key) }
         countsAddresses = ListenerKind.allCases.map { kind in
             !isShared(kind) && table.contains { $0.kind == kind && $0.entrance.connectionsPerAddressMax > 0 }
         }
@@ -68,11 +68,11 @@ final class Entrances {
 
     private func isShared(_ listener: ListenerKind) -> Bool { roles.isShared && listener.carriesTraffic }
 
-    func rules(_ listener: ListenerKind) -> EntranceRules { ports[listener.place] }
+    func rules(_ listener: ListenerKind) -> PortRules { ports[listener.place] }
 
     /// Makes rules for clients of another port.
-    func rules(_ name: String, _ entrance: ServerConfig.Entrance, _ config: ServerConfig) -> EntranceRules {
-        EntranceRules(name, entrance, headerTime: config.proxy.http.readHeaderTimeout, key: key)
+    func rules(_ name: String, _ entrance: ServerConfig.Entrance, _ config: ServerConfig) -> PortRules {
+        PortRules(name, entrance, headerTime: config.proxy.http.readHeaderTimeout, key: key)
     }
 
     // MARK: Rules that the supervisor does not apply
@@ -84,7 +84,7 @@ final class Entrances {
     }
 
     /// Applies the access list and the limits. Returns false if the connection is closed.
-    func admit(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules) -> Bool {
+    func admit(_ stream: Stream, _ arrival: Arrival, _ rules: PortRules) -> Bool {
         do throws(PortLimits.Refusal) {
             guard arrival.isVouchedFor || rules.access.admits(arrival.peer.ip) else { throw Self.notAllowed }
             stream.attachment = try draw(rules, arrival.peer, withRate: true)
@@ -96,12 +96,12 @@ final class Entrances {
     }
 
     /// Counts a connection that another worker has admitted. It stays even if the port has filled up meanwhile.
-    func recount(_ channel: Channel, _ rules: EntranceRules, _ peer: PeerAddress) {
+    func recount(_ channel: Channel, _ rules: PortRules, _ peer: PeerAddress) {
         channel.attachment = try? draw(rules, peer, withRate: false)
     }
 
     /// Proxies and other nodes bring the connections of many clients.
-    private func draw(_ rules: EntranceRules, _ peer: PeerAddress, withRate: Bool) throws(PortLimits.Refusal) -> AnyObject? {
+    private func draw(_ rules: PortRules, _ peer: PeerAddress, withRate: Bool) throws(PortLimits.Refusal) -> AnyObject? {
         let isNode = !nodes.isEmpty && nodes.isMember(peer)
         return try rules.limits.draw(
             from: quotas, address: isNode || isTrusted(peer.ip) ? nil : peer.ip, withRate: withRate && !isNode, now: loop.now)
@@ -151,7 +151,7 @@ final class Entrances {
     }
 
     /// Reads the header alone. `done` gets nil if the connection is gone or was refused.
-    func readHeader(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, _ done: @escaping (Arrival?, consuming ByteBuffer) -> Void) {
+    func readHeader(_ stream: Stream, _ arrival: Arrival, _ rules: PortRules, _ done: @escaping (Arrival?, consuming ByteBuffer) -> Void) {
         // Other nodes may have a load balancer's address, and announce nobody. They never use `proxy.ports`.
         let isOptional = arrival.listener != .tcp && nodes.isMember(arrival.peer)
         let reader = ProxyHeaderReader(stream, time: rules.headerTime, isOptional: isOptional) { [unowned self] reader, outcome in
@@ -204,7 +204,7 @@ final class Entrances {
         leaving[ObjectIdentifier(left)] = left
     }
 
-    private func refuse(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, _ counter: Counter, _ reason: StaticString) {
+    private func refuse(_ stream: Stream, _ arrival: Arrival, _ rules: PortRules, _ counter: Counter, _ reason: StaticString) {
         stream.closeNow()
         telemetry.refused(counter)
         guard warning.isDue(loop.now) else { return }

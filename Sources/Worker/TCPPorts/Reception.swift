@@ -36,7 +36,7 @@ final class Reception {
     /// One entry of `proxy.ports`.
     private struct TCPPort {
         let config: TCPPortConfig
-        let rules: EntranceRules
+        let rules: PortRules
     }
 
     private unowned let port: ProxyPort
@@ -46,7 +46,7 @@ final class Reception {
     private var tcpPorts: [TCPPort] = []
     private var redirect: HTTPSRedirect
     /// For connections of a shared port whose role is not known yet.
-    private var unsorted: EntranceRules
+    private var unsorted: PortRules
 
     private static let redirectLimits = HeadLimits(bytesMax: 32_768)
     /// Where only steering wants the ClientHello: how long to wait for it.
@@ -161,7 +161,7 @@ final class Reception {
 
     /// Reads a load balancer's header if one is due, and applies the rules to the client.
     private func enter(
-        _ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, isLimited: Bool,
+        _ stream: Stream, _ arrival: Arrival, _ rules: PortRules, isLimited: Bool,
         next: @escaping (Arrival, consuming ByteBuffer) -> Void
     ) {
         let admit = { [self] (arrival: Arrival, input: consuming ByteBuffer) in
