@@ -12,7 +12,7 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case offers = 1
     /// A `ClaimVerdict`, in `registered` and `refused`.
     case verdict = 2
-    /// `LeaseUpdate`s, in `leases`.
+    /// `ClaimUpdate`s, in `leases`.
     case leases = 3
     /// In `move`, without a value: the socket is a link for relayed requests, and not a client.
     case link = 4

@@ -21,7 +21,7 @@ public enum FeatureRequest: Equatable, Sendable {
 
 /// From the supervisor to a worker.
 public enum FeatureUpdate: Equatable, Sendable {
-    case leases([LeaseUpdate])
+    case leases([ClaimUpdate])
     /// Changes to the table of users, one a line.
     case users([String])
     /// A part of the guards that apply beside the configuration's.

@@ -123,7 +123,7 @@ extension FeatureUpdate {
     public init?(_ message: ControlMessage, _ fields: ControlFields) {
         switch message {
         case .portLoan(let loan): self = .portLoan(loan)
-        case .leases: self = .leases(fields.lines(.leases).compactMap(LeaseUpdate.init))
+        case .leases: self = .leases(fields.lines(.leases).compactMap(ClaimUpdate.init))
         case .users where fields.bytes(.guards) != nil: self = .guards(fields.lines(.guards))
         case .users where fields.bytes(.adminKeys) != nil: self = .adminKeys(AdminKeyFilter(digests: fields.lines(.adminKeys)))
         case .users: self = .users(fields.lines(.users))

@@ -35,7 +35,7 @@ public struct ClaimPolicy: ClaimRules {
     }
 
     public func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? {
-        let tenant = Lease.tenant(of: endpoint)
+        let tenant = Claim.tenant(of: endpoint)
         let isNew = isNew && !staysWithOwner(name, of: endpoint)
         switch name {
         case .host(let host):
@@ -65,13 +65,13 @@ public struct ClaimPolicy: ClaimRules {
         hosts.reservation(of: host, against: endpoint)
     }
 
-    /// Nil if the lease belongs to no tenant that is in effect.
-    public func tenantMayHold(_ lease: Lease) -> Bool? { tenants[lease.tenant]?.scope.permits(lease.name) }
+    /// Nil if the claim belongs to no tenant that is in effect.
+    public func tenantMayHold(_ claim: Claim) -> Bool? { tenants[claim.tenant]?.scope.permits(claim.name) }
 
     public func ports(of endpoint: String) -> [ClosedRange<UInt16>] {
-        let tenant = Lease.tenant(of: endpoint)
+        let tenant = Claim.tenant(of: endpoint)
         return tenant.isEmpty ? agentPorts + agentUDPPorts : TenantClaims.merged(tenants[tenant]?.scope.ports ?? [])
     }
 
-    public func countMax(of endpoint: String) -> Int { tenants[Lease.tenant(of: endpoint)]?.countMax ?? .max }
+    public func countMax(of endpoint: String) -> Int { tenants[Claim.tenant(of: endpoint)]?.countMax ?? .max }
 }

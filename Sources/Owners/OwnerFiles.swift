@@ -23,15 +23,15 @@ public struct OwnerFiles {
 
     public var owners: StoredOwners {
         let file = read(RecordFile.name, bytesMax: RecordFile.bytesMax).flatMap { try? RecordFile(reading: $0, kinds: StoredOwners.kinds) }
-        let leases = read(LeaseFile.name, bytesMax: 64 << 20).flatMap(LeaseFile.parse)?.leases ?? []
+        let claims = read(ClaimFile.name, bytesMax: 64 << 20).flatMap(ClaimFile.parse)?.claims ?? []
         let now = SystemClock.unixNanoseconds / 1_000_000_000
-        return StoredOwners(file?.map ?? RecordMap(), leases: leases, now: now)
+        return StoredOwners(file?.map ?? RecordMap(), claims: claims, now: now)
     }
 
     public var book: OwnerBook { owners.book }
 
     /// Changes when `owners` may.
-    public var stamps: [FileStamp?] { [RecordFile.name, LeaseFile.name].map { FileStamp(of: "\(files.folder)/\($0)") } }
+    public var stamps: [FileStamp?] { [RecordFile.name, ClaimFile.name].map { FileStamp(of: "\(files.folder)/\($0)") } }
 
     // MARK: Self-contained invites
 

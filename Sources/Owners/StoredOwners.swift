@@ -18,18 +18,18 @@ public struct StoredOwners {
     public let book: OwnerBook
     /// The tenants that are records, the oldest first.
     package let tenants: [TenantConfig]
-    private let leases: [Lease]
+    private let claims: [Claim]
     /// The tenants that have a file at any node of a cluster.
     private let inFiles: Set<String>
 
     /// `now` is in seconds since 1970.
-    package init(_ map: RecordMap, leases all: [Lease], now: UInt64) {
-        self.init(map, leases: all.filter { !$0.isReleased && $0.heldUntil > now })
+    package init(_ map: RecordMap, claims all: [Claim], now: UInt64) {
+        self.init(map, claims: all.filter { !$0.isReleased && $0.heldUntil > now })
     }
 
-    init(_ map: RecordMap, leases: [Lease]) {
-        (book, self.leases) = (OwnerBook(map), leases)
-        let pages = leases.isEmpty ? [] : Set(map.records(of: Self.filesKind).compactMap(\.value))
+    init(_ map: RecordMap, claims: [Claim]) {
+        (book, self.claims) = (OwnerBook(map), claims)
+        let pages = claims.isEmpty ? [] : Set(map.records(of: Self.filesKind).compactMap(\.value))
         inFiles = Set(pages.flatMap { JSONValue(document: $0)?.allMembers ?? [] }.map(\.name))
         let found = map.records(of: Self.tenantKind).compactMap { record -> (created: Int64, config: TenantConfig)? in
             guard let json = record.value.flatMap(JSONValue.init(document:)), let settings = json["settings"]?.documentBytes,
@@ -49,16 +49,16 @@ public struct StoredOwners {
         var names = OwnerMap(server: config).with(book.held)
         names.configured.insert(Owner(operatorWith: config.proxy.routes, publicURL: ""))
         return names.adding(
-            leases.filter { lease in
-                let isKept = recorded.file(ofTenant: lease.tenant) != nil || book.userName(ofEndpoint: lease.endpoint.text) != nil
-                return scopes[lease.tenant]?.permits(lease.name) ?? (isKept || inFiles.contains(lease.tenant))
+            claims.filter { claim in
+                let isKept = recorded.file(ofTenant: claim.tenant) != nil || book.userName(ofEndpoint: claim.endpoint.text) != nil
+                return scopes[claim.tenant]?.permits(claim.name) ?? (isKept || inFiles.contains(claim.tenant))
             })
     }
 
     /// Whether a new user of this name would get the traffic of someone else's claim. A user with a self-contained invite holds claims by its `sub`.
     public func hasClaim(against name: String) -> Bool {
         let own = TokenDigest.subject(Array(name.utf8))
-        return leases.contains { OwnerName.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !book.ended.contains($0.holder) }
+        return claims.contains { OwnerName.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !book.ended.contains($0.holder) }
     }
 
     /// What a server with this configuration would show as blocked.
@@ -70,21 +70,21 @@ public struct StoredOwners {
         found += names.contestedHosts
         found += book.sortedUsers.compactMap { user in book.conflict(of: user, names, named).map { "user \(user.name): \($0)" } }
         let policy = ClaimPolicy(whole.config).with(book.held)
-        for lease in leases {
-            guard let reason = policy.objection(to: lease.name, of: lease.endpoint.text, isNew: false) else { continue }
-            let refusal = ClaimRefusal(reason, lease.name).message
-            found.append("the claim of \(lease.name.phrase) is blocked: \(lease.endpoint.text) \(refusal)")
+        for claim in claims {
+            guard let reason = policy.objection(to: claim.name, of: claim.endpoint.text, isNew: false) else { continue }
+            let refusal = ClaimRefusal(reason, claim.name).message
+            found.append("the claim of \(claim.name.phrase) is blocked: \(claim.endpoint.text) \(refusal)")
         }
         return found
     }
 }
 
 extension OwnerMap {
-    /// The same names, and the hosts of these leases.
-    public func adding(_ leases: some Sequence<Lease>) -> OwnerMap {
+    /// The same names, and the hosts of these claims.
+    public func adding(_ claims: some Sequence<Claim>) -> OwnerMap {
         var held = self
-        for lease in leases where !lease.isReleased {
-            if case .host(let host) = lease.name { held.claimed.setClaim(of: host, to: lease.endpoint.text) }
+        for claim in claims where !claim.isReleased {
+            if case .host(let host) = claim.name { held.claimed.setClaim(of: host, to: claim.endpoint.text) }
         }
         return held
     }

@@ -56,12 +56,12 @@ final class Node {
     private lazy var ownerFiles = OwnerFileWatch(parts, lifecycle: lifecycle, table: ownerTable) { [unowned self] in controlServer?.path }
     private lazy var presence = UserPresence(parts, registry: registry, table: ownerTable)
     /// The one feature that the node calls by name: it decides whether a tunnel registers.
-    private lazy var leases = LeaseKeeper(
+    private lazy var leases = ClaimKeeper(
         parts, lifecycle: lifecycle, registry: registry, owners: ownerTable, counters: counters, cluster: currentCluster)
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
     private lazy var events: EventFeature = .init(featureParts, owners: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries)
     private lazy var owners = OwnerService(
-        parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases, ledger: ledger)
+        parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, claimKeeper: leases, ledger: ledger)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in readiness.reconsider() }
     private lazy var tokens: TokenList = .init(records: parts.records, lifecycle: lifecycle, tenants: tenants, table: ownerTable)
@@ -75,7 +75,7 @@ final class Node {
         usedEnrolments: fleet.enrolments)
     private lazy var absent = AbsentTenants(
         parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, formers: formers,
-        leases: { [leases] in Array(leases.store.book.records.values) }, endAgents: { [leases] in leases.disconnect($0) })
+        claims: { [leases] in Array(leases.store.book.records.values) }, endAgents: { [leases] in leases.disconnect($0) })
     private lazy var guards = GuardTable(
         parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers, absent: absent,
         readiness: readiness)
@@ -228,9 +228,9 @@ final class Node {
         readiness.acceptFailed = { [unowned self] in acceptFailed($0) }
         configurator.changed = { [unowned self] in configurationChanged() }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
-        leases.hasEndedTenant = { [unowned self] in TenantLeases(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
+        leases.hasEndedTenant = { [unowned self] in TenantClaimTags(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
         leases.tenantNames = { [unowned self] in tenants.recordedNames }
-        tenants.leases = { [unowned self] in Array(leases.store.book.records.values) }
+        tenants.claims = { [unowned self] in Array(leases.store.book.records.values) }
         tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, succeeded: $1) }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }

@@ -21,7 +21,7 @@ final class Worker {
     let authentications: Authentications
     let routes: RouteTable
     let hosts = HostTable()
-    private let leases = LeaseTable()
+    private let leases = ClaimTable()
     private var fleet: WorkerFleet!
     private(set) var streams: StreamKeeper!
     private(set) var udp: UDPPorts!
@@ -113,7 +113,7 @@ final class Worker {
         let proxy = ProxyPort(
             proxyContext, config.proxy, telemetry: telemetry, admission: admission, entrances: entrances, authentications: authentications,
             quotas: quotas, hopProof: hopProof, routes: routes, agents: agents, waitingRoom: waitingRoom, data: data, siblings: siblings, nodes: nodes,
-            connections: connections, hosts: hosts, leases: leases, supervisor: supervisor)
+            connections: connections, hosts: hosts, claimTable: leases, supervisor: supervisor)
         let upstream = UpstreamPort(
             HTTPContext(loop, settings: HTTPSettings(upstream: config)), telemetry: telemetry, admission: admission, authentications: authentications,
             credentials: DataCredentials(setup), routes: routes, tunnels: tunnels, data: data,
@@ -202,7 +202,7 @@ final class Worker {
         switch update {
         case .leases(let changes):
             for change in changes { leases.apply(change, &hosts.places.map.claimed) }
-            udp.leasesChanged()
+            udp.claimsChanged()
         case .portLoan(let loan): udp.receive(loan, &descriptors)
         case .users(let lines):
             let updates = lines.compactMap(UserUpdate.init)

@@ -26,12 +26,12 @@ private final class ClaimScenario {
     private let seed: UInt64
     private let cluster: SimulatedCluster
     private let count: Int
-    private var books: [LeaseBook]
+    private var books: [ClaimBook]
     private var agents: [Agent] = []
-    private var grants: [Lease] = []
+    private var grants: [Claim] = []
     /// The owners on which all nodes have agreed. Only a release may change them.
     private var settled: [ClaimName: ExactName] = [:]
-    private var heard: [(node: Int, lease: Lease)] = []
+    private var heard: [(node: Int, claim: Claim)] = []
     private var starts: UInt64 = 0
     private(set) var losses = 0
 
@@ -42,9 +42,9 @@ private final class ClaimScenario {
         cluster = SimulatedCluster(configuration: configuration, seed: seed)
         cluster.conditions.loss = 50
         count = 3 + Int(seed % 3)
-        books = Array(repeating: LeaseBook(), count: count)
+        books = Array(repeating: ClaimBook(), count: count)
         cluster.observer = { [unowned self] node, change in
-            if case .endpoint(_, let text, 1) = change, case .lease(let lease)? = GossipNote(text) { heard.append((node, lease)) }
+            if case .endpoint(_, let text, 1) = change, case .claim(let claim)? = GossipNote(text) { heard.append((node, claim)) }
         }
         for node in 0..<count { _ = cluster.addNode("n\(node)") }
         for node in 0..<count { start(node) }
@@ -56,18 +56,18 @@ private final class ClaimScenario {
     /// A node starts from what it has stored.
     private func start(_ node: Int) {
         let stored = books[node].records.values.map(\.text).sorted()
-        books[node] = LeaseBook()
+        books[node] = ClaimBook()
         agents.removeAll { $0.node == node }
         starts += 1
         cluster.start(node, id: "n\(node)", incarnation: starts, join: Array(0..<count))
-        for lease in stored.compactMap(Lease.init(text:)) { books[node].merge(lease, now: now(node)) }
+        for claim in stored.compactMap(Claim.init(text:)) { books[node].merge(claim, now: now(node)) }
         publish(node)
     }
 
     private func publish(_ node: Int) {
         for change in books[node].takeChanges() {
-            if let new = change.new { cluster.handle(node, .setEndpoint(GossipNote.lease(new).text, count: 1)) }
-            if let old = change.old { cluster.handle(node, .setEndpoint(GossipNote.lease(old).text, count: 0)) }
+            if let new = change.new { cluster.handle(node, .setEndpoint(GossipNote.claim(new).text, count: 1)) }
+            if let old = change.old { cluster.handle(node, .setEndpoint(GossipNote.claim(old).text, count: 0)) }
             guard change.isLoss else { continue }
             losses += 1
             agents.removeAll { $0.node == node && $0.name == change.name && $0.endpoint != change.owner }
@@ -78,8 +78,8 @@ private final class ClaimScenario {
     private func run(tenths: Int) {
         for _ in 0..<tenths {
             cluster.run(for: .milliseconds(100))
-            for (node, lease) in exchange(&heard, with: []) {
-                books[node].merge(lease, now: now(node))
+            for (node, claim) in exchange(&heard, with: []) {
+                books[node].merge(claim, now: now(node))
                 publish(node)
             }
         }
@@ -89,10 +89,10 @@ private final class ClaimScenario {
         let endpoint = "\(cluster.random.chance(500) ? "a" : "b")/e\(cluster.random.below(3))"
         let texts = ["host=h\(cluster.random.below(6)).test", "port=\(100 + cluster.random.below(6))", "port=any"]
         let request = TunnelOffer(EndpointOffer(texts[cluster.random.below(3)])!, countMax: 100, ports: [1...65_535])
-        for lease in (try? books[node].decide(request, of: endpoint, rules: TenantRules(), blocker: nil, now: now(node))) ?? [] {
-            books[node].merge(lease, now: now(node))
-            grants.append(lease)
-            agents.append(Agent(node: node, endpoint: lease.endpoint, name: lease.name))
+        for claim in (try? books[node].decide(request, of: endpoint, rules: TenantRules(), blocker: nil, now: now(node))) ?? [] {
+            books[node].merge(claim, now: now(node))
+            grants.append(claim)
+            agents.append(Agent(node: node, endpoint: claim.endpoint, name: claim.name))
         }
         publish(node)
     }
@@ -129,11 +129,11 @@ private final class ClaimScenario {
     private func check() {
         #expect(books.allSatisfy { $0.records == books[0].records }, "seed \(seed): the nodes disagree")
         for agent in agents { #expect(books[0][agent.name]?.endpoint == agent.endpoint, "seed \(seed): a loser was not told") }
-        for lease in books[0].records.values {
-            let rivals = grants.filter { $0.name == lease.name && $0.round >= lease.round }
-            #expect(lease.granted == rivals.map(\.granted).min(), "seed \(seed): the older claim of \(lease.name) lost")
-            #expect(TenantRules().objection(to: lease.name, of: lease.endpoint.text, isNew: false) == nil)
-            settled[lease.name] = books[0][lease.name]?.endpoint
+        for claim in books[0].records.values {
+            let rivals = grants.filter { $0.name == claim.name && $0.round >= claim.round }
+            #expect(claim.granted == rivals.map(\.granted).min(), "seed \(seed): the older claim of \(claim.name) lost")
+            #expect(TenantRules().objection(to: claim.name, of: claim.endpoint.text, isNew: false) == nil)
+            settled[claim.name] = books[0][claim.name]?.endpoint
         }
     }
 }

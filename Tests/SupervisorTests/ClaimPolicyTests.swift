@@ -79,11 +79,11 @@ private let withTenants =
         #expect(policy.objection(to: try #require(ClaimName(text)), of: "web", isNew: true) == expected)
     }
 
-    @Test(arguments: [("own.test", "acme/web"), ("own.example", LeaseUpdate.nobody), ("web.beta.test", nil), ("20010", nil)])
-    func whereALeaseLeads(_ text: String, _ expected: String?) throws {
-        let lease = Lease(name: try #require(ClaimName(text)), endpoint: "acme/web", holder: 0, round: 0, granted: 0, heldUntil: 0)
-        #expect(ClaimPolicy(try config(withTenants)).target(of: lease) == expected)
-        #expect(LeaseUpdate(LeaseUpdate.owner(lease.name, expected).text) == .owner(lease.name, expected))
+    @Test(arguments: [("own.test", "acme/web"), ("own.example", ClaimUpdate.nobody), ("web.beta.test", nil), ("20010", nil)])
+    func whereAClaimLeads(_ text: String, _ expected: String?) throws {
+        let claim = Claim(name: try #require(ClaimName(text)), endpoint: "acme/web", holder: 0, round: 0, granted: 0, heldUntil: 0)
+        #expect(ClaimPolicy(try config(withTenants)).target(of: claim) == expected)
+        #expect(ClaimUpdate(ClaimUpdate.owner(claim.name, expected).text) == .owner(claim.name, expected))
     }
 
     @Test func tenantsShareNoPorts() throws {
@@ -146,13 +146,13 @@ private let withTenants =
 
     @Test func theFile() throws {
         let text = "piko-leases 1\nshop.test acme/web z 0 1800000000000 1800608400 h\n20001 ssh 1 2 1800000000001 1800608400 r\n"
-        let read = try #require(LeaseFile.parse(Array((text + "damaged\n").utf8)))
-        #expect(read.damaged == 1 && Array("piko-leases 1\n".utf8) + LeaseFile.body(of: read.leases) == Array(text.utf8))
-        #expect(LeaseFile.parse(Array("piko-leases 2\n".utf8)) == nil)
+        let read = try #require(ClaimFile.parse(Array((text + "damaged\n").utf8)))
+        #expect(read.damaged == 1 && Array("piko-leases 1\n".utf8) + ClaimFile.body(of: read.claims) == Array(text.utf8))
+        #expect(ClaimFile.parse(Array("piko-leases 2\n".utf8)) == nil)
     }
 
     @Test func aLargeTableFitsIntoMessages() {
-        let lines = (0..<50_000).map { LeaseUpdate.kind("tenant/endpoint-\($0)", .tcp).text }
+        let lines = (0..<50_000).map { ClaimUpdate.kind("tenant/endpoint-\($0)", .tcp).text }
         let pages = ControlFields.pages(.leases, lines: lines)
         #expect(pages.count < 40 && pages.allSatisfy { $0.bytes(.leases)?.count ?? .max < 65_536 })
         #expect(pages.flatMap { $0.lines(.leases) } == lines)

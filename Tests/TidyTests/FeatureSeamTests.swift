@@ -10,7 +10,7 @@ import Testing
         "Supervisor/UDP": ["PortLender": ["Node"]],
         "Worker/UDP": ["UDPPorts": ["Worker"]],
         "Supervisor/Fleet": ["FleetFeature": ["Node"]],
-        "Supervisor/Leases": ["LeaseKeeper": ["Node", "OwnerService"]],
+        "Supervisor/Claims": ["ClaimKeeper": ["Node", "OwnerService"]],
         "Worker/Certificates": [
             "AutomaticCertificates": ["WorkerTLS"], "HTTPChallenge": ["ProxyConnection", "Reception"], "TLSChallenge": ["Reception"],
             "CertificateWaits": ["Reception"], "AddressReport": ["UpstreamConnection", "AgentCalls"],
@@ -26,7 +26,7 @@ import Testing
             "OrderRequest": ["AdminConnection", "AdminTarget"],
         ],
         "Worker/Visits": ["VisitReporter": ["ProxyPort"], "VisitMark": ["ProxyConnection", "StreamConnection"]],
-        "Worker/Leases": ["LeaseTable": ["Worker", "ProxyPort"], "OfferHeader": ["UpstreamConnection"]],
+        "Worker/Claims": ["ClaimTable": ["Worker", "ProxyPort"], "OfferHeader": ["UpstreamConnection"]],
     ]
 
     /// "Sources/Worker/Features/Fleet/A.swift" belongs to "Worker/Fleet".

@@ -112,7 +112,7 @@ public struct TunnelOffer: Equatable, Sendable {
     public var offer: EndpointOffer
     /// A digest of the token's subject, equal on all nodes.
     public var holder: UInt64
-    /// How many leases the holder may have.
+    /// How many claims the holder may have.
     public var countMax: Int
     /// The token's ports, from which `any` is chosen.
     public var ports: [ClosedRange<UInt16>]

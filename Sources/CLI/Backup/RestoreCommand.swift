@@ -103,8 +103,8 @@ enum RestoreCommand {
             files[NodeFiles.usage] = usage.updating(fields: ["node": .string(archive.node)]).documentBytes
         }
         let now = SystemClock.unixNanoseconds / 1_000_000_000
-        let leases = files[LeaseFile.name] ?? []
-        files[LeaseFile.restoredName] = LeaseFile.restoring(leases, backupTime: archive.time, now: now)
+        let claims = files[ClaimFile.name] ?? []
+        files[ClaimFile.restoredName] = ClaimFile.restoring(claims, backupTime: archive.time, now: now)
         return files
     }
 

@@ -24,10 +24,10 @@ package struct StateFormat {
     package static let devicesHeader = "piko devices 1"
 
     package static let usage = StateFormat(name: NodeFiles.usage, failure: "usage totals can't be saved")
-    /// The size is the grant time of a lease that has expired.
+    /// The size is the grant time of a claim that has expired.
     package static let leases = StateFormat(
-        name: LeaseFile.name, failure: "cannot use the file of claims; new claims are refused",
-        frame: ("\(LeaseFile.header)\nsize.invalid - 0 0 ", " 0 r"))
+        name: ClaimFile.name, failure: "cannot use the file of claims; new claims are refused",
+        frame: ("\(ClaimFile.header)\nsize.invalid - 0 0 ", " 0 r"))
     package static let tenantNames = StateFormat(name: TenantFileLedger.fileName, frame: ("[\"size\",", "]"))
     package static let fileTenants = StateFormat(name: "file-tenants.json")
     package static let recipients = StateFormat(name: "recipients.json")

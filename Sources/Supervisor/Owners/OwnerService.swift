@@ -45,7 +45,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private let table: OwnerTable
     private let files: OwnerFileWatch
     private let presence: UserPresence
-    private let leases: LeaseKeeper
+    private let claimKeeper: ClaimKeeper
     private let ledger: GiftLedger
     /// At most one for each connection of the control socket.
     private var waiting: [() -> Void] = []
@@ -55,12 +55,13 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private static let lingering: UInt64 = 30_000
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence, leases: LeaseKeeper,
+        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence,
+        claimKeeper: ClaimKeeper,
         ledger: GiftLedger
     ) {
         self.ledger = ledger
-        (self.parts, self.lifecycle, self.table, self.files, self.presence, self.leases) = (
-            parts, lifecycle, table, files, presence, leases
+        (self.parts, self.lifecycle, self.table, self.files, self.presence, self.claimKeeper) = (
+            parts, lifecycle, table, files, presence, claimKeeper
         )
     }
 
@@ -101,7 +102,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     private func tenant(named name: String) -> TenantConfig? { config.upstream.tenants.first { $0.id == name } }
 
-    func owner(ofHost host: String) -> OwnerName? { table.names.adding(leases.permitted).place(of: host).owner }
+    func owner(ofHost host: String) -> OwnerName? { table.names.adding(claimKeeper.permitted).place(of: host).owner }
 
     func status(of user: User) -> UserStatus {
         let online = table.book.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
@@ -123,17 +124,17 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let before = old.map(Owner.init)
         guard wanted != before else { return }
         let names = configured.with(table.book.held)
-        for map in [names.adding(leases.permitted), names.with(tenants: table.absent())] {
+        for map in [names.adding(claimKeeper.permitted), names.with(tenants: table.absent())] {
             if let other = map.tenant(withPortOf: wanted, replacing: before) {
                 throw Refusal(.conflict, field: "claims.ports", "\(other.phrase) has some of them; give each tenant its own range")
             }
             if let overlap = map.overlap(of: wanted, replacing: before) { throw Refusal(.conflict, field: overlap.key, overlap.reason) }
         }
         let scope = tenant.claims.scope
-        for lease in leases.permitted where lease.name.isPort && lease.tenant != tenant.id && scope.permits(lease.name) {
-            if old?.claims.scope.permits(lease.name) == true { continue }
-            let other = names.owner(ofEndpoint: lease.endpoint.text)
-            throw Refusal(.conflict, field: "claims.ports", "\(other.phrase) has claimed \(lease.name.phrase); choose other ports")
+        for claim in claimKeeper.permitted where claim.name.isPort && claim.tenant != tenant.id && scope.permits(claim.name) {
+            if old?.claims.scope.permits(claim.name) == true { continue }
+            let other = names.owner(ofEndpoint: claim.endpoint.text)
+            throw Refusal(.conflict, field: "claims.ports", "\(other.phrase) has claimed \(claim.name.phrase); choose other ports")
         }
     }
 
@@ -219,7 +220,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         try write([OwnerRecords.revoke(entry)], done)
     }
 
-    func releaseClaims(ofTenant tenant: String) { leases.release { $0.tenant == tenant } }
+    func releaseClaims(ofTenant tenant: String) { claimKeeper.release { $0.tenant == tenant } }
 
     // MARK: Steps
 
@@ -259,7 +260,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         // They may also be those of a user who has just been revoked.
         guard table.book.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
         if let endpoint = presence.endpoints(startingWith: name).first { return "an agent serves \"\(VisibleText.escaping(endpoint))\"" }
-        return leases.permitted.first { OwnerName.firstWord(of: $0.endpoint.text) == name }.map {
+        return claimKeeper.permitted.first { OwnerName.firstWord(of: $0.endpoint.text) == name }.map {
             "\"\(VisibleText.escaping($0.endpoint.text))\" has claimed \($0.name.phrase), which piko server release frees"
         }
     }
@@ -275,7 +276,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         }
         let wanted = Owner.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
         for name in Set(wanted).subtracting(Owner.exactNames(in: user.scope)).sorted() {
-            let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { leases.store.book[$0]?.endpoint.text }
+            let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { claimKeeper.store.book[$0]?.endpoint.text }
             let claimant = claims.first { OwnerName.firstWord(of: $0) != user.name }
             let isKept = table.names.isKept(name, for: table.absent(), against: user.name)
             let rival = (isKept ? absentNames : table.names).rival(of: user.name, for: name)

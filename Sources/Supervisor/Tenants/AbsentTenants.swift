@@ -18,7 +18,7 @@ final class AbsentTenants: NodeFeature {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let table: OwnerTable
-    private let leases: () -> [Lease]
+    private let claims: () -> [Claim]
     private let endAgents: (DisconnectOrder) -> Void
     private let tenants: TenantStore
     private let formers: FormerTenants
@@ -41,10 +41,10 @@ final class AbsentTenants: NodeFeature {
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, formers: FormerTenants,
-        leases: @escaping () -> [Lease], endAgents: @escaping (DisconnectOrder) -> Void
+        claims: @escaping () -> [Claim], endAgents: @escaping (DisconnectOrder) -> Void
     ) {
         self.table = table
-        self.leases = leases
+        self.claims = claims
         self.endAgents = endAgents
         self.parts = parts
         self.lifecycle = lifecycle
@@ -96,7 +96,7 @@ final class AbsentTenants: NodeFeature {
 
     func configurationChanged() { judgeSoon() }
 
-    func clusterChanged(_ event: ClusterEvent) { if case .note(.lease, _, _) = event { judgeSoon() } }
+    func clusterChanged(_ event: ClusterEvent) { if case .note(.claim, _, _) = event { judgeSoon() } }
 
     func recordsChanged(_ keys: [RecordKey]) {
         let kinds: Set<RecordKind> = [.nodeTenants, .formerTenant, .endedTenantKeys, .replacedTenantKeys]
@@ -155,8 +155,8 @@ final class AbsentTenants: NodeFeature {
 
     private func closeRivals() {
         let users = table.names.with(tenants: OwnerIndex())
-        let claims = leases()
-        let found = peers.flatMap { $0.rivals(of: config.upstream.tenants, users, leases: claims, in: records.map) }
+        let claims = claims()
+        let found = peers.flatMap { $0.rivals(of: config.upstream.tenants, users, claims: claims, in: records.map) }
         let rivals = Dictionary(found) { first, _ in first }
         let confirmed = rivals.filter { suspects.contains($0.key) }
         suspects = Set(rivals.keys)

@@ -49,10 +49,10 @@ struct PeerFiles {
     }
 
     /// The tenants in effect here whose visitors would meet another owner there, with the reason. `users` has no tenants.
-    func rivals(of tenants: [TenantConfig], _ users: OwnerMap, leases: [Lease], in map: RecordMap) -> [String: String] {
+    func rivals(of tenants: [TenantConfig], _ users: OwnerMap, claims: [Claim], in map: RecordMap) -> [String: String] {
         // That node may have granted a claim before it knew of our file.
         let known = Set(tenants.map(\.id)).subtracting(missing).union(different.keys)
-        let claims = users.adding(missing.isEmpty ? [] : leases.filter { $0.tenant.isEmpty || known.contains($0.tenant) })
+        let claimed = users.adding(missing.isEmpty ? [] : claims.filter { $0.tenant.isEmpty || known.contains($0.tenant) })
         var hosts = users
         for (name, outline) in different { hosts.configured.insert(outline.owner(named: name, withGrants: false)) }
         var reasons: [String: String] = [:]
@@ -62,7 +62,7 @@ struct PeerFiles {
             } else if tenant.source == .record || missing.contains(tenant.id), let rival = hosts.rival(ofHostsOf: Owner(tenant)) {
                 // A tenant with a file at both nodes is giving the host up, and must not lose its others meanwhile.
                 reasons[tenant.id] = "a file at node \(node) gives one of its hosts to \(rival.phrase)"
-            } else if missing.contains(tenant.id), let rival = claims.rival(ofHostsOf: Owner(tenant)) {
+            } else if missing.contains(tenant.id), let rival = claimed.rival(ofHostsOf: Owner(tenant)) {
                 reasons[tenant.id] = "node \(node) lacks its file, and \(rival.phrase) has claimed one of its hosts"
             }
         }

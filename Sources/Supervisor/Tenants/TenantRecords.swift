@@ -100,7 +100,7 @@ struct TenantRecords {
 
     /// The IDs with a field that several nodes have written at once.
     private(set) var contested: Set<String> = []
-    /// What the leases of removed tenants carry, by their names.
+    /// What the claims of removed tenants carry, by their names.
     private(set) var endedMarks: [String: Set<UInt32>] = [:]
     private var byName: [String: Set<String>] = [:]
     private var fieldKeys: [String: Set<RecordKey>] = [:]
@@ -150,7 +150,7 @@ struct TenantRecords {
         untidy.remove(id)
         let record = map[RecordKey(.tenant, id)]
         if let name = record?.ending {
-            endedMarks[String(decoding: name, as: UTF8.self), default: []].insert(TenantLeases.mark(of: id))
+            endedMarks[String(decoding: name, as: UTF8.self), default: []].insert(TenantClaimTags.mark(of: id))
             if leftovers(of: id, map).isEmpty { fieldKeys[id] = nil } else { untidy.insert(id) }
         }
         guard let json = record?.value.flatMap(JSONValue.init(document:)) else { return }

@@ -28,7 +28,7 @@ final class TenantStore: NodeFeature {
     private var keySetFiles = FileSnapshot()
     /// The owners of names as the state folder had them.
     private var storedNames: [UInt8]?
-    var leases: () -> [Lease] = { [] }
+    var claims: () -> [Claim] = { [] }
     private let record: StateFile
     /// Whether the folder has changes that the workers don't have yet.
     private var hasChanges = false
@@ -284,7 +284,7 @@ final class TenantStore: NodeFeature {
         if exchange(&hasKeyChanges, with: false) || hasChanges {
             var base = lifecycle.setup.config
             base.upstream.tenants.removeAll { $0.isFromFile || $0.source == .record }
-            let withFiles = addingFiles(to: base) { [self] in StoredOwners(parts.records.map, leases: leases(), now: StateFolder.now) }
+            let withFiles = addingFiles(to: base) { [self] in StoredOwners(parts.records.map, claims: claims(), now: StateFolder.now) }
             whole = TenantSet(stored.adding(to: withFiles))
         } else {
             whole = resolve(&stored)

@@ -58,7 +58,7 @@ struct EndpointResolver {
         let place = !isOurs && port.hosts.places.hasDomain ? port.hosts.places.place(of: head, bytes) : HostPlace()
         host = place.host
         isOwnedHost = place.owner != nil
-        if !isOurs, !port.hosts.targets.isEmpty || port.leases.hasHosts, try readRoute(head, bytes, last, port) {
+        if !isOurs, !port.hosts.targets.isEmpty || port.claimTable.hasHosts, try readRoute(head, bytes, last, port) {
             return
         }
         let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
@@ -109,8 +109,8 @@ struct EndpointResolver {
             target = Self.exactIngress(below: route, head, bytes, port) ?? route
             if route.stripsPath { strippedBytes = pathBytes }
         case .otherHost:
-            guard port.leases.hasHosts,
-                let name = port.leases.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self))
+            guard port.claimTable.hasHosts,
+                let name = port.claimTable.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self))
             else { return false }
             (target, isOnlyClaimed) = (HostTable.Target(endpoint: name), true)
         case .otherPath: throw Self.noRoute
@@ -132,8 +132,8 @@ struct EndpointResolver {
     private static func exactIngress(below route: HostTable.Target, _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort)
         -> HostTable.Target?
     {
-        guard port.leases.hasHosts, route.bytes.contains(UInt8(ascii: "_")),
-            let name = port.leases.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)),
+        guard port.claimTable.hasHosts, route.bytes.contains(UInt8(ascii: "_")),
+            let name = port.claimTable.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)),
             IngressEndpoint(name)?.wildcard == route.endpoint
         else { return nil }
         return HostTable.Target(endpoint: name)

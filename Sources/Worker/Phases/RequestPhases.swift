@@ -136,7 +136,7 @@ struct RequestPhases {
             let wasPublic = target.tenant?.visitorAccess.isPublic == true
             let isPrivate = tenant?.source == .record && tenant?.visitorAccess.isPublic == false
             let hasTurnedPrivate = all.tenants.hasUsers && wasPublic && isPrivate
-            return policy?.requiresToken != true && !(hasTurnedPrivate && port.leases.kind(of: endpoint.name) == .tls)
+            return policy?.requiresToken != true && !(hasTurnedPrivate && port.claimTable.kind(of: endpoint.name) == .tls)
         case .identity:
             if let userLogin, policy?.demands.acceptsUsers(among: all.visitors.providers) == true {
                 return userLogin.isStillValid(at: target, all)
@@ -281,7 +281,7 @@ struct RequestPhases {
 
     /// Refuses HTTP for an endpoint whose agents serve something else.
     private static func checkKind(of endpoint: String, _ port: ProxyPort) throws(HTTPError) {
-        guard port.config.visitors.refusesOtherKinds, port.leases.kind(of: endpoint) ?? .http != .http else { return }
+        guard port.config.visitors.refusesOtherKinds, port.claimTable.kind(of: endpoint) ?? .http != .http else { return }
         throw HTTPError(status: 403, reason: "not an http endpoint", cause: .wrongKind)
     }
 

@@ -74,7 +74,7 @@ struct URLResolver {
         let name: String? =
             switch own.route {
             case .sni: ServerNames(port).passedThrough(question.host)
-            case .agents: own.isUDP ? port.leases.endpoint(ofUDPPort: number) : port.leases.endpoint(ofPort: number)
+            case .agents: own.isUDP ? port.claimTable.endpoint(ofUDPPort: number) : port.claimTable.endpoint(ofPort: number)
             default: own.endpointID
             }
         guard let name else { throw HTTPError(status: 404, reason: "no agent has claimed this port or name") }

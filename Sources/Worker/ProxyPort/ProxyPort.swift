@@ -24,7 +24,7 @@ final class ProxyPort: Port {
     var hopProof: HopProof
     let routes: RouteTable
     let hosts: HostTable
-    let leases: LeaseTable
+    let claimTable: ClaimTable
     let agents: AgentTable
     let waitingRoom: WaitingRoom
     let data: DataTable
@@ -41,14 +41,14 @@ final class ProxyPort: Port {
     private(set) lazy var visits = VisitReporter(context.loop, log: telemetry.log, supervisor: supervisor)
     private(set) lazy var cancels = CancelRouter(self, supervisor)
     private(set) lazy var tokenStatus = (connections.ports[ListenerKind.upstream.place] as? UpstreamPort).map {
-        TokenStatus($0, supervisor: supervisor, kind: leases.kind(of:), claims: leases.claims(of:))
+        TokenStatus($0, supervisor: supervisor, kind: claimTable.kind(of:), claims: claimTable.claims(of:))
     }
 
     init(
         _ context: HTTPContext, _ config: ServerConfig.Proxy, telemetry: WorkerTelemetry, admission: Admission, entrances: Entrances,
         authentications: Authentications, quotas: QuotaAccount, hopProof: HopProof, routes: RouteTable, agents: AgentTable,
         waitingRoom: WaitingRoom, data: DataTable, siblings: SiblingTable, nodes: NodeTable, connections: ConnectionTable,
-        hosts: HostTable, leases: LeaseTable, supervisor: SupervisorLink
+        hosts: HostTable, claimTable: ClaimTable, supervisor: SupervisorLink
     ) {
         self.context = context
         self.config = config
@@ -60,7 +60,7 @@ final class ProxyPort: Port {
         self.hopProof = hopProof
         self.routes = routes
         self.hosts = hosts
-        self.leases = leases
+        self.claimTable = claimTable
         self.agents = agents
         self.waitingRoom = waitingRoom
         self.data = data

@@ -70,7 +70,7 @@ struct CarrierChoice {
 
     /// Whether an agent of the endpoint has announced TCP or TLS. A tunnel knows its own kind before the supervisor's table arrives.
     var isRawEndpoint: Bool {
-        port.leases.kind(of: endpoint.name) ?? .http != .http || endpoint.tunnels.contains { $0.offer?.offer.kind ?? .http != .http }
+        port.claimTable.kind(of: endpoint.name) ?? .http != .http || endpoint.tunnels.contains { $0.offer?.offer.kind ?? .http != .http }
     }
 
     /// Whether waiting can help. A TCP client needs an unused data connection, so it never waits for a busy one.

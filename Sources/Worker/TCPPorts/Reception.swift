@@ -307,7 +307,7 @@ final class Reception {
                 passThrough(stream, arrival, RawTarget(endpoint, hello, isPostgres: isPostgres), input: input)
             }
         case .endpoint, .agents:
-            guard let endpoint = tcp.route == .agents ? port.leases.endpoint(ofPort: number) : tcp.endpointID else {
+            guard let endpoint = tcp.route == .agents ? port.claimTable.endpoint(ofPort: number) : tcp.endpointID else {
                 return turnAway(stream, arrival, .unknown, "no agent has claimed the port")
             }
             port.telemetry.count(PortCounter.tcp)

@@ -16,7 +16,7 @@ struct ServerNames {
     /// The endpoint to which TLS for this name is passed through. `name`: in lower case, without a final dot.
     func passedThrough(_ name: String) -> String? {
         guard !isOwn(name), let endpoint = endpoint(of: name) else { return nil }
-        return port.leases.kind(of: endpoint) == .tls ? endpoint : nil
+        return port.claimTable.kind(of: endpoint) == .tls ? endpoint : nil
     }
 
     /// The same at the proxy port.
@@ -40,7 +40,7 @@ struct ServerNames {
 
     /// Throws if the request came on another name's connection. Browsers do that when our certificate covers both names.
     func checkRequest(_ head: borrowing Head, _ bytes: Span<UInt8>, _ target: EndpointResolver) throws(HTTPError) {
-        guard target.tcp == nil, let endpoint = target.endpoint, port.leases.kind(of: endpoint.name) == .tls,
+        guard target.tcp == nil, let endpoint = target.endpoint, port.claimTable.kind(of: endpoint.name) == .tls,
             passedThroughAtProxy(String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)) != nil
         else { return }
         throw .misdirected("this host needs a TLS connection of its own")
@@ -68,7 +68,7 @@ struct ServerNames {
         switch port.hosts.tree.match(wholeHost: Array(name.utf8).span) {
         case .route(let index, _): return port.hosts.targets[index].endpoint
         case .otherPath, .ambiguous: return nil
-        case .otherHost: if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
+        case .otherHost: if let claimed = port.claimTable.endpoint(ofHost: name) { return claimed }
         }
         let place = tenants.isEmpty ? HostPlace() : port.hosts.places.map.place(of: name)
         if let tenant = place.tenant { return "\(tenant)/\(name.prefix { $0 != "." })" }

@@ -118,7 +118,7 @@ struct RuleCheck {
 
     /// One stream to an HTTP listener could carry any number of requests, so a rate permits streams only if the agents announce TCP or TLS.
     private func refusesStreams(_ policy: EndpointPolicy) -> Bool {
-        policy.needsHTTP || policy.pinsClient && !origin.isOurs && target.endpoint.flatMap { port.leases.kind(of: $0.name) } == nil
+        policy.needsHTTP || policy.pinsClient && !origin.isOurs && target.endpoint.flatMap { port.claimTable.kind(of: $0.name) } == nil
     }
 
     // MARK: Fields

@@ -45,7 +45,7 @@ final class UDPPort: DatagramPortOwner {
 
     /// A port that changes hands keeps nothing of its previous endpoint.
     func followEndpoint() {
-        let name = config.flatMap { $0.route == .agents ? proxy.leases.endpoint(ofUDPPort: address.port) : $0.endpointID }
+        let name = config.flatMap { $0.route == .agents ? proxy.claimTable.endpoint(ofUDPPort: address.port) : $0.endpointID }
         guard name.map(ExactName.init) != endpoint else { return }
         socket.reset(keys: name.map(keys))
         endpoint = name.map(ExactName.init)
@@ -69,7 +69,7 @@ final class UDPPort: DatagramPortOwner {
 
     // MARK: From the socket
 
-    private var served: ExactName? { endpoint.flatMap { proxy.leases.kind(of: $0.text) == .udp ? $0 : nil } }
+    private var served: ExactName? { endpoint.flatMap { proxy.claimTable.kind(of: $0.text) == .udp ? $0 : nil } }
 
     func refusal(of client: DatagramPath) -> UDPCounter? {
         guard access.admits(client.peer) else { return .denied }

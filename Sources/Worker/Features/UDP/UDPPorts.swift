@@ -49,7 +49,7 @@ final class UDPPorts {
     }
 
     func configurationChanged() { for port in ports.values { port.configure() } }
-    func leasesChanged() { for port in ports.values { port.followEndpoint() } }
+    func claimsChanged() { for port in ports.values { port.followEndpoint() } }
 
     /// The worker retires or drains.
     func leave() { sweeper.schedule(after: .milliseconds(200)) }
@@ -60,7 +60,7 @@ final class UDPPorts {
         // An agent whose session is still here replaces its streams itself when it leaves, without loss.
         let held = Set(tunnels.open.lazy.filter { $0.offer?.offer.kind == .udp }.map(\.endpoint.name))
         for client in proxy.connections.clients where client.request.target.tcp != nil {
-            guard let name = client.request.target.endpoint?.name, proxy.leases.kind(of: name) == .udp else { continue }
+            guard let name = client.request.target.endpoint?.name, proxy.claimTable.kind(of: name) == .udp else { continue }
             if !held.contains(name) { _ = client.revoke(HTTPError(status: 503, reason: "draining", cause: .draining)) }
         }
     }

@@ -1,4 +1,4 @@
-// Ties a lease to one tenant of its name. A node that is cut off grants claims to a tenant that may have been replaced. Pure.
+// Ties a claim to one tenant of its name. A node that is cut off grants claims to a tenant that may have been replaced. Pure.
 
 import PikoAuthentication
 import PikoGossip
@@ -6,26 +6,26 @@ import PikoRecords
 import PikoServerSettings
 
 /// A mark is a digest of a stored tenant's ID, or of the keys in a tenant's file.
-struct TenantLeases {
+struct TenantClaimTags {
     let stored: TenantRecords
     let map: RecordMap
 
     static func mark(of id: String) -> UInt32 { UInt32(truncatingIfNeeded: TokenDigest.subject(Array(id.utf8))) }
 
-    static func marking(_ lease: Lease, in config: ServerConfig) -> Lease {
-        let name = lease.tenant
-        guard !name.isEmpty, let tenant = config.upstream.tenants.first(where: { $0.id == name }) else { return lease }
-        var marked = lease
+    static func marking(_ claim: Claim, in config: ServerConfig) -> Claim {
+        let name = claim.tenant
+        guard !name.isEmpty, let tenant = config.upstream.tenants.first(where: { $0.id == name }) else { return claim }
+        var marked = claim
         marked.tenantMark = mark(of: tenant.source == .file ? TenantSuccession.keys(of: tenant) : tenant.ownerID)
         return marked
     }
 
     /// Whether its tenant has ended, or has lost the name to an older one. An unknown mark may be that of a new tenant.
-    func hasEnded(_ lease: Lease) -> Bool {
-        let name = lease.tenant
+    func hasEnded(_ claim: Claim) -> Bool {
+        let name = claim.tenant
         if name.isEmpty { return false }
-        if stored.endedMarks[name]?.contains(lease.tenantMark) == true { return true }
+        if stored.endedMarks[name]?.contains(claim.tenantMark) == true { return true }
         let others = stored.losers(named: name) + map.list(RecordKey(.endedTenantKeys, name))
-        return others.contains { Self.mark(of: $0) == lease.tenantMark }
+        return others.contains { Self.mark(of: $0) == claim.tenantMark }
     }
 }

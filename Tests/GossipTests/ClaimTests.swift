@@ -1,4 +1,4 @@
-// The decisions about leases, as tables.
+// The decisions about claims, as tables.
 
 import PikoBase
 import PikoGossip
@@ -15,7 +15,7 @@ private let start: UInt64 = 1_800_000_000_000
 private let day: UInt64 = 86_400_000
 private let shop = ClaimName.host("shop.example.com")
 
-extension LeaseBook {
+extension ClaimBook {
     /// The granted names, or the reason for the refusal.
     fileprivate mutating func claim(
         _ offer: String, _ endpoint: String, holder: UInt64 = 1, countMax: Int = 10, rules: Rules = Rules(),
@@ -23,37 +23,37 @@ extension LeaseBook {
     ) -> String {
         let request = TunnelOffer(EndpointOffer(offer)!, holder: holder, countMax: countMax, ports: [1...65_535])
         do {
-            let leases = try decide(request, of: endpoint, rules: rules, blocker: blocker, now: now)
-            for lease in leases { merge(lease, now: now) }
-            return leases.map(\.name.text).joined(separator: " ")
+            let claims = try decide(request, of: endpoint, rules: rules, blocker: blocker, now: now)
+            for claim in claims { merge(claim, now: now) }
+            return claims.map(\.name.text).joined(separator: " ")
         } catch {
             return "\(error.reason)"
         }
     }
 }
 
-private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, until: UInt64 = 9, isReleased: Bool = false) -> Lease {
-    var lease = Lease(name: shop, endpoint: endpoint, holder: 1, round: round, granted: granted, heldUntil: until)
-    lease.isReleased = isReleased
-    return lease
+private func claim(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, until: UInt64 = 9, isReleased: Bool = false) -> Claim {
+    var claim = Claim(name: shop, endpoint: endpoint, holder: 1, round: round, granted: granted, heldUntil: until)
+    claim.isReleased = isReleased
+    return claim
 }
 
-@Suite struct LeaseTests {
+@Suite struct ClaimTests {
     @Test(arguments: [
-        (lease("b", granted: 4), lease("a"), lease("b", granted: 4)),
-        (lease("b"), lease("a"), lease("a")),
-        (lease("b", round: 1, granted: 8), lease("a", isReleased: true), lease("b", round: 1, granted: 8)),
-        (lease("a", until: 20), lease("a", isReleased: true), lease("a", until: 20, isReleased: true)),
+        (claim("b", granted: 4), claim("a"), claim("b", granted: 4)),
+        (claim("b"), claim("a"), claim("a")),
+        (claim("b", round: 1, granted: 8), claim("a", isReleased: true), claim("b", round: 1, granted: 8)),
+        (claim("a", until: 20), claim("a", isReleased: true), claim("a", until: 20, isReleased: true)),
     ])
-    func merging(_ one: Lease, _ other: Lease, _ winner: Lease) {
+    func merging(_ one: Claim, _ other: Claim, _ winner: Claim) {
         #expect(one.merged(with: other) == winner && other.merged(with: one) == winner && winner.merged(with: one) == winner)
     }
 
     @Test func theTextIsFixedAndFitsIntoGossip() {
-        #expect(GossipNote.lease(lease("acme/web")).text == "//l shop.example.com acme/web 1 0 5 9 h")
-        let endpoint = String(repeating: "e", count: Lease.namesBytesMax - shop.text.count)
-        let longest = Lease(name: shop, endpoint: endpoint, holder: .max, round: .max, granted: 9_999_999_999_999, heldUntil: 9_999_999_999)
-        let notes: [GossipNote] = [.lease(longest), .fact(.use(.port(22))), .fact(.kind(ExactName("\u{301}a"), .tls))]
+        #expect(GossipNote.claim(claim("acme/web")).text == "//l shop.example.com acme/web 1 0 5 9 h")
+        let endpoint = String(repeating: "e", count: Claim.namesBytesMax - shop.text.count)
+        let longest = Claim(name: shop, endpoint: endpoint, holder: .max, round: .max, granted: 9_999_999_999_999, heldUntil: 9_999_999_999)
+        let notes: [GossipNote] = [.claim(longest), .fact(.use(.port(22))), .fact(.kind(ExactName("\u{301}a"), .tls))]
         for note in notes { #expect(GossipNote(note.text) == note && note.text.utf8.count <= GossipLimits.textBytesMax) }
         for text in ["web", "//", "//l", "//l a.b e 1 0 5 9 x", "//l a.b e\n 1 0 5 9 h", "//use *", "//new web"] {
             #expect(GossipNote(text) == nil)
@@ -61,7 +61,7 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     }
 
     @Test func anOfferIsGrantedWholeOrNotAtAll() {
-        var book = LeaseBook()
+        var book = ClaimBook()
         #expect(book.claim("host=shop.example.com", "a") == "shop.example.com")
         #expect(book.claim("host=new.example.com,host=SHOP.example.com", "b") == "taken")
         #expect(book.claim("host=new.example.com,port=80", "b") == "notOffered")
@@ -70,14 +70,14 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     }
 
     @Test func aBlockerStopsOnlyNewClaims() {
-        var book = LeaseBook()
+        var book = ClaimBook()
         let port = book.claim("port=any", "a")
         #expect(book.claim("port=any", "a", countMax: 0, blocker: .joining) == port)
         #expect(book.claim("port=any", "b", blocker: .joining) == "joining")
     }
 
     @Test func anyPortIsSteadyAndRunsOut() {
-        var (book, other) = (LeaseBook(), LeaseBook())
+        var (book, other) = (ClaimBook(), ClaimBook())
         let ports = ["a", "b", "c"].map { book.claim("port=any", $0) }
         #expect(Set(ports) == ["100", "101", "102"] && other.claim("port=any", "a") == ports[0])
         #expect(book.claim("port=any", "b", now: start + day) == ports[1])
@@ -85,7 +85,7 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     }
 
     @Test func limits() {
-        var book = LeaseBook(countMax: 4)
+        var book = ClaimBook(countMax: 4)
         #expect(book.claim("host=a.b,host=b.b,host=c.b", "t/a", countMax: 2) == "tokenLimit")
         #expect(book.claim("host=a.b,host=b.b", "t/a", countMax: 2) == "a.b b.b")
         #expect(book.claim("host=c.b", "t/b", countMax: 2) == "tokenLimit")
@@ -100,7 +100,7 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     /// Each limit is 3 in turn, and the others are far away.
     @Test(arguments: ["tokenLimit", "tenantLimit", "full"], [[4], [2, 2], [1, 3], [3, 1], [1, 1, 1, 1]])
     func aLimitHoldsInOneOfferAndInPieces(limit: String, pieces: [Int]) {
-        var book = LeaseBook(countMax: limit == "full" ? 3 : 100)
+        var book = ClaimBook(countMax: limit == "full" ? 3 : 100)
         let rules = Rules(countMax: limit == "tenantLimit" ? 3 : 100)
         var answers: [String] = []
         for (piece, size) in pieces.enumerated() {
@@ -112,7 +112,7 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     }
 
     @Test func releasedNamesGiveWayToNewOnes() {
-        var book = LeaseBook(countMax: 4)
+        var book = ClaimBook(countMax: 4)
         _ = book.claim("host=shop.example.com", "a")
         for number in 0..<50 {
             _ = book.claim("host=pr\(number).b", "t/a", now: start + UInt64(number))
@@ -124,7 +124,7 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     }
 
     @Test func aNameIsHeldForSevenDaysAfterItsLastUse() {
-        var book = LeaseBook()
+        var book = ClaimBook()
         _ = book.claim("host=shop.example.com", "a")
         let first = book.records[shop]!
         book.renew(shop, now: start + 60_000)
@@ -139,7 +139,7 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     }
 
     @Test func anOldCopyDoesNotUndoARelease() {
-        var book = LeaseBook()
+        var book = ClaimBook()
         _ = book.claim("host=shop.example.com", "a")
         let first = book.records[shop]!
         #expect(book.release(shop, now: start + day) == first)

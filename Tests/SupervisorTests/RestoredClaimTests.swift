@@ -5,17 +5,17 @@ import PikoGossip
 import PikoOwners
 import Testing
 
-@Suite struct RestoredLeaseTests {
+@Suite struct RestoredClaimTests {
     private static let day: UInt64 = 86_400
 
     /// The book of a node that restores a backup of day 10 on that day.
-    private func book(restoring line: String, onDay today: UInt64) throws -> LeaseBook {
-        let file = Array("\(LeaseFile.header)\n\(line)\n".utf8)
+    private func book(restoring line: String, onDay today: UInt64) throws -> ClaimBook {
+        let file = Array("\(ClaimFile.header)\n\(line)\n".utf8)
         let now = today * Self.day
-        var book = LeaseBook()
-        book.merge(try #require(Lease(text: line)), now: now * 1_000)
-        let restored = LeaseFile.restoring(file, backupTime: 10 * Self.day, now: now).flatMap(LeaseFile.parse)
-        book.restore(restored?.leases ?? [], now: now * 1_000)
+        var book = ClaimBook()
+        book.merge(try #require(Claim(text: line)), now: now * 1_000)
+        let restored = ClaimFile.restoring(file, backupTime: 10 * Self.day, now: now).flatMap(ClaimFile.parse)
+        book.restore(restored?.claims ?? [], now: now * 1_000)
         return book
     }
 
@@ -33,7 +33,7 @@ import Testing
 
     @Test func aClusterThatAnswersLateKeepsItsNewOwner() throws {
         var book = try book(restoring: "shop.test ada 1 3 5 \(13 * Self.day) h", onDay: 30)
-        let later = try #require(Lease(text: "shop.test eve 2 0 \(29_000 * Self.day) \(36 * Self.day) h"))
+        let later = try #require(Claim(text: "shop.test eve 2 0 \(29_000 * Self.day) \(36 * Self.day) h"))
         book.merge(later, now: 31_000 * Self.day)
         #expect(book[later.name] == later)
     }

@@ -15,7 +15,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// The node's part in claims of hosts and ports.
-final class LeaseKeeper: NodeFeature, OperationSource {
+final class ClaimKeeper: NodeFeature, OperationSource {
     /// What one tunnel has announced and been granted.
     private struct Holding {
         let endpoint: ExactName
@@ -27,8 +27,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         var facts: [AgentFact] { names.map(AgentFact.use) + (kind == .http ? [] : kind.map { [.kind(endpoint, $0)] } ?? []) }
     }
 
-    let store: LeaseStore
-    private let restored: RestoredLeases
+    let store: ClaimStore
+    private let restored: RestoredClaims
     private let owners: OwnerTable
     private(set) var facts = AgentFacts()
     private let loop: Loop
@@ -45,14 +45,14 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private var knownNames: [UInt8]?
     /// Names that workers have to be told about.
     private var changedNames: Set<ClaimName> = []
-    /// Whether a lease has changed hands, so that a tunnel may have lost it.
+    /// Whether a claim has changed hands, so that a tunnel may have lost it.
     private var hasLosses = false
-    /// The grant times of lost leases whose streams have been ended. A later change of the user must not end its new streams.
+    /// The grant times of lost claims whose streams have been ended. A later change of the user must not end its new streams.
     private var disconnected: [ClaimName: UInt64] = [:]
     private var hasKey = false
     /// Ends agents at this node, with the streams that they carry.
     var disconnect: (DisconnectOrder) -> Void = { _ in }
-    var hasEndedTenant: (Lease) -> Bool = { _ in false }
+    var hasEndedTenant: (Claim) -> Bool = { _ in false }
     private lazy var flusher = CallbackTimer(loop) { [unowned self] in flush() }
     private lazy var fader = CallbackTimer(loop) { [unowned self] in fade() }
     private lazy var ticker = CallbackTimer(loop) { [unowned self] in tick() }
@@ -71,8 +71,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         self.lifecycle = lifecycle
         self.registry = registry
         self.cluster = cluster
-        store = LeaseStore(in: parts.state, cluster: cluster)
-        restored = RestoredLeases(parts, store: store)
+        store = ClaimStore(in: parts.state, cluster: cluster)
+        restored = RestoredClaims(parts, store: store)
         self.owners = owners
         owners.usersChanged = { [unowned self] in usersChanged($0) }
         store.changed = { [unowned self] change in
@@ -97,16 +97,16 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         return policy.with(owners.book.held)
     }
 
-    /// The leases that their endpoints may use.
-    var permitted: some Sequence<Lease> {
+    /// The claims that their endpoints may use.
+    var permitted: some Sequence<Claim> {
         let policy = store.book.records.isEmpty ? nil : policy
         return store.book.records.values.lazy.filter { !$0.isReleased && policy?.target(of: $0) == $0.endpoint.text }
     }
 
     var offers: AgentOffers {
         var claims: [ExactName: [ClaimName]] = [:]
-        for lease in store.book.records.values where !lease.isReleased && (!lease.name.isPort || facts.holds(.use(lease.name))) {
-            claims[lease.endpoint, default: []].append(lease.name)
+        for claim in store.book.records.values where !claim.isReleased && (!claim.name.isPort || facts.holds(.use(claim.name))) {
+            claims[claim.endpoint, default: []].append(claim.name)
         }
         return AgentOffers(kind: { [facts] in facts.kind(of: $0) }, claims: claims)
     }
@@ -116,15 +116,15 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         if knownPolicy != nil, knownNames != tenantNames() { configurationChanged() }
     }
 
-    private var hasLeases: Bool { store.book.records.values.contains { !$0.isReleased } }
+    private var hasClaims: Bool { store.book.records.values.contains { !$0.isReleased } }
 
     // MARK: Life
 
-    /// Reads the stored leases. After an upgrade, the gossip state still has this node's previous notes.
+    /// Reads the stored claims. After an upgrade, the gossip state still has this node's previous notes.
     func start() {
         for note in cluster()?.ownNotes ?? [] {
             switch note {
-            case .lease(let lease): store.merge([lease])
+            case .claim(let claim): store.merge([claim])
             case .fact(let fact): facts.set(fact, at: Self.formerSelf, isPresent: true, now: loop.now)
             case .device, .demand, .listener, .stopped: break
             }
@@ -144,7 +144,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     }
 
     func configurationChanged() {
-        if let before = knownPolicy.take(), hasLeases { endWithdrawnClaims(since: before) }
+        if let before = knownPolicy.take(), hasClaims { endWithdrawnClaims(since: before) }
         store.file.refresh()
         release(where: hasEndedTenant)
         if hasKey == config.cluster.gossip.keyBytes.isEmpty {
@@ -179,7 +179,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         for case .kind(let endpoint, .tls) in facts.all { facts.agentsChanged(of: endpoint) }
         for note in cluster()?.ownNotes ?? [] {
             switch note {
-            case .lease(let lease): cluster()?.publish(note, isPresent: store.book.records[lease.name] == lease)
+            case .claim(let claim): cluster()?.publish(note, isPresent: store.book.records[claim.name] == claim)
             case .fact(let fact): publish(fact)
             case .device, .demand, .listener, .stopped: break
             }
@@ -188,70 +188,70 @@ final class LeaseKeeper: NodeFeature, OperationSource {
 
     // MARK: Owners
 
-    /// Frees these leases on all nodes.
-    func release(where isMeant: (Lease) -> Bool) {
-        for lease in store.book.records.values.filter({ !$0.isReleased && isMeant($0) }) {
-            store.change { book, now in _ = book.release(lease.name, now: now) }
-            operatorView.logRelease(of: lease)
+    /// Frees these claims on all nodes.
+    func release(where isMeant: (Claim) -> Bool) {
+        for claim in store.book.records.values.filter({ !$0.isReleased && isMeant($0) }) {
+            store.change { book, now in _ = book.release(claim.name, now: now) }
+            operatorView.logRelease(of: claim)
         }
     }
 
-    /// Also frees stored leases that lack the tenant's mark. Its successor has no agent here yet.
+    /// Also frees stored claims that lack the tenant's mark. Its successor has no agent here yet.
     func tenantEnded(_ tenant: String, succeeded: UInt64?) {
-        release { lease in
-            lease.tenant == tenant && (lease.granted / 1_000 < succeeded ?? .max || facts.local[.use(lease.name)] != nil)
+        release { claim in
+            claim.tenant == tenant && (claim.granted / 1_000 < succeeded ?? .max || facts.local[.use(claim.name)] != nil)
         }
     }
 
     /// A tenant's streams end with its permission to claim. Only a record frees the name too: files may differ between nodes.
     private func endWithdrawnClaims(since before: ClaimPolicy) {
         let policy = policy
-        for lease in store.book.records.values where before.tenantMayHold(lease) == true && policy.tenantMayHold(lease) == false {
+        for claim in store.book.records.values where before.tenantMayHold(claim) == true && policy.tenantMayHold(claim) == false {
             var order = DisconnectOrder(number: Random.number())
-            order.tenant = lease.tenant
-            order.endpoint = TokenDigest.endpoint(Array(NameSearch.ownName(lease.endpoint.text).utf8))
-            if facts.holds(.use(lease.name)) { disconnect(order) }
-            if config.upstream.tenants.contains(where: { $0.id == lease.tenant && $0.source == .record }) { release { $0 == lease } }
+            order.tenant = claim.tenant
+            order.endpoint = TokenDigest.endpoint(Array(NameSearch.ownName(claim.endpoint.text).utf8))
+            if facts.holds(.use(claim.name)) { disconnect(order) }
+            if config.upstream.tenants.contains(where: { $0.id == claim.tenant && $0.source == .record }) { release { $0 == claim } }
         }
     }
 
     private func usersChanged(_ users: Set<UInt64>) {
-        // Streams on data connections outlive their tunnel. Another node may have released the lease a moment ago.
-        let rules = UserLeases(owners: owners.book)
-        for lease in store.book.records.values where !lease.isReleased || facts.holds(.use(lease.name)) {
-            guard let user = rules.user(of: lease), users.contains(user.id), user.access.hasLost(lease.name) else { continue }
-            guard disconnected.updateValue(lease.granted, forKey: lease.name) != lease.granted else { continue }
+        // Streams on data connections outlive their tunnel. Another node may have released the claim a moment ago.
+        let rules = UserClaims(owners: owners.book)
+        for claim in store.book.records.values where !claim.isReleased || facts.holds(.use(claim.name)) {
+            guard let user = rules.user(of: claim), users.contains(user.id), user.access.hasLost(claim.name) else { continue }
+            guard disconnected.updateValue(claim.granted, forKey: claim.name) != claim.granted else { continue }
             var order = DisconnectOrder(number: Random.number())
             (order.endpoint, order.subject) = (
-                TokenDigest.endpoint(Array(lease.endpoint.text.utf8)), TokenDigest.subject(Array(user.name.utf8))
+                TokenDigest.endpoint(Array(claim.endpoint.text.utf8)), TokenDigest.subject(Array(user.name.utf8))
             )
             disconnect(order)
         }
         releaseUnowned(of: users)
-        // Beside tenants' files, a lease leads nowhere until its user is known.
+        // Beside tenants' files, a claim leads nowhere until its user is known.
         let names = Set(users.compactMap { owners.book.users[$0]?.name })
         guard config.upstream.hasFileTenants else { return }
         changedNames.formUnion(store.book.records.filter { names.contains(OwnerName.firstWord(of: $1.endpoint.text) ?? "") }.keys)
         flushSoon()
     }
 
-    /// A lease may arrive before the grant that permits it, so a young one is judged only if its user has just changed.
+    /// A claim may arrive before the grant that permits it, so a young one is judged only if its user has just changed.
     private func releaseUnowned(of changed: Set<UInt64>) {
-        let (rules, now) = (UserLeases(owners: owners.book), LeaseStore.now)
+        let (rules, now) = (UserClaims(owners: owners.book), ClaimStore.now)
         guard !rules.owners.users.isEmpty || !rules.owners.ended.isEmpty else { return }
-        release { lease in
-            if rules.hasEnded(lease) { return true }
-            guard let user = rules.user(of: lease), changed.isEmpty ? lease.granted + 60_000 < now : changed.contains(user.id) else {
+        release { claim in
+            if rules.hasEnded(claim) { return true }
+            guard let user = rules.user(of: claim), changed.isEmpty ? claim.granted + 60_000 < now : changed.contains(user.id) else {
                 return false
             }
-            return user.access.hasLost(lease.name)
+            return user.access.hasLost(claim.name)
         }
     }
 
     // MARK: Operators
 
     private var operatorView: ClaimOperations {
-        ClaimOperations(leases: self, lifecycle: lifecycle, log: log) { [registry] in registry.nodeID }
+        ClaimOperations(keeper: self, lifecycle: lifecycle, log: log) { [registry] in registry.nodeID }
     }
 
     var operations: [Operation] { operatorView.operations }
@@ -270,33 +270,33 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     }
 
     /// `subject`: the digest of the token's `sub`.
-    private func decide(_ line: OfferLine, grants: Bool, subject: UInt64? = nil) -> Result<[Lease], ClaimRefusal> {
+    private func decide(_ line: OfferLine, grants: Bool, subject: UInt64? = nil) -> Result<[Claim], ClaimRefusal> {
         guard line.offer.offer.hasClaims else { return .success([]) }
         let reason: ClaimRefusal.Reason? = grants ? blocker : .upgrading
-        let (rules, policy, now) = (UserLeases(owners: owners.book), policy, LeaseStore.now)
-        func isUnused(_ lease: Lease) -> Bool { !lease.isReleased && !facts.isCurrent(.use(lease.name)) }
-        func mayTakeOver(_ lease: Lease) -> Bool {
-            isUnused(lease) && rules.isOwn(lease, holder: line.offer.holder, subject: subject, endpoint: line.endpoint)
+        let (rules, policy, now) = (UserClaims(owners: owners.book), policy, ClaimStore.now)
+        func isUnused(_ claim: Claim) -> Bool { !claim.isReleased && !facts.isCurrent(.use(claim.name)) }
+        func mayTakeOver(_ claim: Claim) -> Bool {
+            isUnused(claim) && rules.isOwn(claim, holder: line.offer.holder, subject: subject, endpoint: line.endpoint)
         }
         // The subject's own come first. A tenant's other tokens may have ended, and must not use up its share.
-        func spare(in book: LeaseBook, at limit: ClaimRefusal.Reason) -> [Lease] {
+        func spare(in book: ClaimBook, at limit: ClaimRefusal.Reason) -> [Claim] {
             let unused = book.records.values.filter { isUnused($0) && !line.offer.offer.names.contains($0.name) }
             let own = unused.filter(mayTakeOver)
             // A tenant's token has the tenant's limit by default, and then reaches both at once.
             let isTenantFull = limit == .tenantLimit || line.offer.countMax >= policy.countMax(of: line.endpoint)
-            return own.isEmpty && isTenantFull ? unused.filter { $0.tenant == Lease.tenant(of: line.endpoint) } : own
+            return own.isEmpty && isTenantFull ? unused.filter { $0.tenant == Claim.tenant(of: line.endpoint) } : own
         }
-        // The owner's unused claims give way, one by one. Only this copy releases them: the new leases win by their later round.
+        // The owner's unused claims give way, one by one. Only this copy releases them: the new claims win by their later round.
         var book = store.book
-        var dropped: [Lease] = []
+        var dropped: [Claim] = []
         while true {
             do throws(ClaimRefusal) {
-                let leases = try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
+                let claims = try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
                 // The worker may have checked the token just before the user's record changed.
                 let (access, hasEnded) = (owners.book.users[line.offer.holder]?.access, owners.book.ended.contains(line.offer.holder))
-                guard let lost = leases.first(where: { hasEnded || access?.hasLost($0.name) == true }) else {
+                guard let lost = claims.first(where: { hasEnded || access?.hasLost($0.name) == true }) else {
                     if !dropped.isEmpty { release { dropped.contains($0) } }
-                    return .success(leases.map { book[$0.name] == nil ? TenantLeases.marking($0, in: config) : $0 })
+                    return .success(claims.map { book[$0.name] == nil ? TenantClaimTags.marking($0, in: config) : $0 })
                 }
                 return .failure(ClaimRefusal(.token, lost.name))
             } catch {
@@ -310,7 +310,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
                     continue
                 }
                 var rivals = error.reason == .noFreePort ? book.records.values.filter(\.name.isPort) : []
-                if error.reason == .taken, let lease = error.name.flatMap({ book[$0] }) { rivals = [lease] }
+                if error.reason == .taken, let claim = error.name.flatMap({ book[$0] }) { rivals = [claim] }
                 guard let own = rivals.filter(mayTakeOver).map(\.name).min() else { return .failure(error) }
                 _ = book.release(own, now: now)
             }
@@ -348,28 +348,28 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             // The conflict ends when that agent leaves. After a 409, an agent would wait for its longest backoff.
             return decline(.refused(status: 503, message: "\(ClaimRefusal.prefix)the endpoint for \(wanted.rawValue): \(reason)"))
         }
-        // A volume with other leases may have been mounted since the last look. They are merged before the agent gets its answer.
+        // A volume with other claims may have been mounted since the last look. They are merged before the agent gets its answer.
         if line.offer.offer.hasClaims {
             store.file.refresh()
             followOwners()
         }
         switch decide(line, grants: true, subject: process.link.receivedFields.number(.tokenOwner)) {
         case .failure(let refusal): return decline(ClaimVerdict(refusal))
-        case .success(let leases):
+        case .success(let claims):
             return registry.register(process, tunnel, endpoint, kind, quotas) {
-                grant(leases, line, at: process.worker)
-                let port: UInt16? = leases.lazy.compactMap(\.name.number).first
+                grant(claims, line, at: process.worker)
+                let port: UInt16? = claims.lazy.compactMap(\.name.number).first
                 return ControlFields(.verdict, line: ClaimVerdict.granted(port: port).text)
             } answering: {
-                answerWhenSaved(leases, line, at: process.worker, $0)
+                answerWhenSaved(claims, line, at: process.worker, $0)
             }
         }
     }
 
     /// An agent hears of a new claim only when it would survive a crash.
-    private func answerWhenSaved(_ leases: [Lease], _ line: OfferLine, at worker: UInt32, _ answer: @escaping () -> Void) {
+    private func answerWhenSaved(_ claims: [Claim], _ line: OfferLine, at worker: UInt32, _ answer: @escaping () -> Void) {
         holdings[worker]?[line.tunnel]?.isWaiting = true
-        store.whenSaved(leases) { [unowned self] isSaved in
+        store.whenSaved(claims) { [unowned self] isSaved in
             // The write may have merged a file in which another endpoint owns the name.
             if hasLosses { flush() }
             guard holdings[worker]?[line.tunnel] != nil else { return }
@@ -378,7 +378,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
                 return answer()
             }
             counters.count(.refused)
-            refuse(line.tunnel, at: worker, line.endpoint, ClaimVerdict(ClaimRefusal(.cannotSave, leases.first?.name)))
+            refuse(line.tunnel, at: worker, line.endpoint, ClaimVerdict(ClaimRefusal(.cannotSave, claims.first?.name)))
         }
     }
 
@@ -390,29 +390,29 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private func resume(_ line: OfferLine, of process: WorkerProcess) {
         guard registry.routes.contains(worker: process.worker, tunnel: line.tunnel) else { return flushSoon() }
         switch decide(line, grants: false) {
-        case .success(let leases): hold(leases, line, at: process.worker)
+        case .success(let claims): hold(claims, line, at: process.worker)
         case .failure(let refusal): takeAway(line.tunnel, at: process.worker, line.endpoint, refusal.name)
         }
         flushSoon()
     }
 
-    private func grant(_ leases: [Lease], _ line: OfferLine, at worker: UInt32) {
-        for lease in leases where store.book[lease.name]?.endpoint != lease.endpoint {
-            store.promise(lease.name)
+    private func grant(_ claims: [Claim], _ line: OfferLine, at worker: UInt32) {
+        for claim in claims where store.book[claim.name]?.endpoint != claim.endpoint {
+            store.promise(claim.name)
             counters.count(.granted)
             log.info(.upstream, "claim granted") {
-                $0.field("claim", lease.name.phrase)
+                $0.field("claim", claim.name.phrase)
                 $0.field("endpoint-id", line.endpoint)
             }
         }
-        hold(leases, line, at: worker)
+        hold(claims, line, at: worker)
         // The agent prints its address as soon as it has the answer, so every worker must know before.
-        if leases.isEmpty { flushIfIdle() } else { flush() }
+        if claims.isEmpty { flushIfIdle() } else { flush() }
     }
 
-    private func hold(_ leases: [Lease], _ line: OfferLine, at worker: UInt32) {
-        store.merge(leases)
-        let holding = Holding(endpoint: ExactName(line.endpoint), kind: line.offer.offer.kind, names: leases.map(\.name))
+    private func hold(_ claims: [Claim], _ line: OfferLine, at worker: UInt32) {
+        store.merge(claims)
+        let holding = Holding(endpoint: ExactName(line.endpoint), kind: line.offer.offer.kind, names: claims.map(\.name))
         count(holding, 1)
         facts.agentsChanged(of: holding.endpoint)
         if let former = holdings[worker, default: [:]].updateValue(holding, forKey: line.tunnel) { count(former, -1) }
@@ -447,7 +447,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             $0.field("endpoint-id", endpoint)
             if let owner = name.flatMap({ store.book[$0] }) { $0.field("owner", owner.endpoint.text) }
         }
-        // The owner's lease turned up while the agent waited for its answer.
+        // The owner's claim turned up while the agent waited for its answer.
         if holdings[worker]?[tunnel]?.isWaiting == true, let name, !name.isPort, store.book[name]?.endpoint.text ?? endpoint != endpoint {
             return refuse(tunnel, at: worker, endpoint, ClaimVerdict(ClaimRefusal(.taken, name)))
         }
@@ -481,13 +481,13 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     func clusterChanged(_ event: ClusterEvent) {
         switch event {
         case .nodeGone(let node): return forget(node: node)
-        // Without a cluster key, a stranger could plant a lease that lasts for days.
-        case .note(.lease(let lease), _, let isPresent):
+        // Without a cluster key, a stranger could plant a claim that lasts for days.
+        case .note(.claim(let claim), _, let isPresent):
             guard isPresent, hasKey else { break }
-            store.merge([lease])
+            store.merge([claim])
             // A node that was cut off may have granted it after its owner ended.
-            guard store.book[lease.name] == lease else { break }
-            if UserLeases(owners: owners.book).hasEnded(lease) || hasEndedTenant(lease) { release { $0 == lease } }
+            guard store.book[claim.name] == claim else { break }
+            if UserClaims(owners: owners.book).hasEnded(claim) || hasEndedTenant(claim) { release { $0 == claim } }
         case .note(.fact(let fact), let node, let isPresent): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
         case .note, .membersChanged: return
         }
@@ -501,12 +501,12 @@ final class LeaseKeeper: NodeFeature, OperationSource {
 
     // MARK: Workers' tables
 
-    private func update(of name: ClaimName) -> LeaseUpdate {
+    private func update(of name: ClaimName) -> ClaimUpdate {
         // A port is open only while an agent claims it. An endpoint whose agents come back without --port must not stay exposed.
         .owner(name, name.isPort && !facts.holds(.use(name)) ? nil : store.book[name].flatMap { policy.target(of: $0) })
     }
 
-    private func update(of fact: AgentFact) -> LeaseUpdate {
+    private func update(of fact: AgentFact) -> ClaimUpdate {
         switch fact {
         case .use(let name): update(of: name)
         case .kind(let endpoint, _): .kind(endpoint.text, facts.kind(of: endpoint))
@@ -550,16 +550,16 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         flush()
     }
 
-    private func send(_ updates: [LeaseUpdate], to workers: [WorkerProcess]) {
+    private func send(_ updates: [ClaimUpdate], to workers: [WorkerProcess]) {
         FeatureUpdate.leases(updates).send(to: workers.map(\.link))
     }
 }
 
-extension LeaseKeeper: FeatureClaims {
+extension ClaimKeeper: FeatureClaims {
     var localHosts: [(host: String, endpoint: String, token: UInt64)] {
         facts.local.keys.compactMap { fact in
-            guard case .use(.host(let host)) = fact, let lease = store.book[.host(host)] else { return nil }
-            return (host, lease.endpoint.text, lease.holder)
+            guard case .use(.host(let host)) = fact, let claim = store.book[.host(host)] else { return nil }
+            return (host, claim.endpoint.text, claim.holder)
         }
     }
 

@@ -4,11 +4,11 @@
 public import PikoBase
 
 /// Who has a host or port, and since when.
-public struct Lease: Equatable, Sendable {
+public struct Claim: Equatable, Sendable {
     public var name: ClaimName
     /// The owner's whole name: `ENDPOINT` or `TENANT/ENDPOINT`.
     public var endpoint: ExactName
-    /// The token subject whose limit the lease counts against. In a tenant's lease, the upper half is the `tenantMark`.
+    /// The token subject whose limit the claim counts against. In a tenant's claim, the upper half is the `tenantMark`.
     public var holder: UInt64
     /// Grows when a released name is granted again.
     public var round: UInt32
@@ -20,7 +20,7 @@ public struct Lease: Equatable, Sendable {
 
     /// How long a name stays with its endpoint after the last agent has left, in seconds.
     public static let holdSeconds: UInt64 = 7 * 86_400
-    /// A renewal adds this much, so a lease in use changes about once an hour, and nothing has to be written when its agent leaves.
+    /// A renewal adds this much, so a claim in use changes about once an hour, and nothing has to be written when its agent leaves.
     static let renewalSeconds: UInt64 = 3_600
     /// The most bytes of a name and its endpoint together. A record must fit into one gossip entry.
     public static let namesBytesMax = 192
@@ -42,7 +42,7 @@ public struct Lease: Equatable, Sendable {
         return parts.count > 1 ? parts[0] : ""
     }
 
-    /// Tells apart the tenants that have had one name. In some stored leases it is random.
+    /// Tells apart the tenants that have had one name. In some stored claims it is random.
     public var tenantMark: UInt32 {
         get { UInt32(holder >> 32) }
         set { holder = UInt64(newValue) << 32 | holder & Self.subjectMask }
@@ -52,7 +52,7 @@ public struct Lease: Equatable, Sendable {
     public static func subject(of holder: UInt64, tenant: String) -> UInt64 { tenant.isEmpty ? holder : holder & subjectMask }
 
     /// The later round wins, then the older grant, then the endpoint that sorts first. Copies of the same grant are combined.
-    public func merged(with other: Lease) -> Lease {
+    public func merged(with other: Claim) -> Claim {
         if round != other.round { return round > other.round ? self : other }
         if granted != other.granted { return granted < other.granted ? self : other }
         if endpoint != other.endpoint { return endpoint.text.utf8.lexicographicallyPrecedes(other.endpoint.text.utf8) ? self : other }

@@ -62,7 +62,7 @@ public struct ListenerNote: Hashable, Sendable {
 
 /// One entry of a node that is not an endpoint.
 public enum GossipNote: Equatable, Sendable {
-    case lease(Lease)
+    case claim(Claim)
     case fact(AgentFact)
     case device(DeviceNote)
     case demand(GuardDemand)
@@ -75,7 +75,7 @@ public enum GossipNote: Equatable, Sendable {
 
     public var text: String {
         switch self {
-        case .lease(let lease): "//l \(lease.text)"
+        case .claim(let claim): "//l \(claim.text)"
         case .fact(.kind(let endpoint, let kind)): "//\(kind.rawValue) \(endpoint.text)"
         case .fact(.use(let name)): "//use \(name.text)"
         case .device(let note): "//device \(note.device) \(note.instance)"
@@ -88,8 +88,8 @@ public enum GossipNote: Equatable, Sendable {
     public init?(_ text: String) {
         guard Self.isNote(text), text.utf8.allSatisfy({ $0 >= 0x20 }) else { return nil }
         let words = String(decoding: text.utf8.dropFirst(2), as: UTF8.self).parts(between: " ")
-        if words.first == "l", let lease = Lease(text: words.dropFirst().joined(separator: " ")) {
-            self = .lease(lease)
+        if words.first == "l", let claim = Claim(text: words.dropFirst().joined(separator: " ")) {
+            self = .claim(claim)
         } else if words.count == 2, words[0] == "use", let name = ClaimName(words[1]) {
             self = .fact(.use(name))
         } else if words.count == 2, let kind = EndpointKind(rawValue: words[0]) {

@@ -1,25 +1,25 @@
-// All leases that a node knows, and the decisions about them. Pure: the time comes in as milliseconds since 1970.
+// All claims that a node knows, and the decisions about them. Pure: the time comes in as milliseconds since 1970.
 
 public import PikoBase
 import PikoText
 
 /// What the configuration lets an endpoint claim.
 public protocol ClaimRules {
-    /// Why the endpoint may not have the name, or nil. `isNew`: it has no lease of the name yet.
+    /// Why the endpoint may not have the name, or nil. `isNew`: it has no claim of the name yet.
     func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason?
     /// The ranges in which to look for a free port.
     func ports(of endpoint: String) -> [ClosedRange<UInt16>]
-    /// How many leases the endpoint's tenant may have.
+    /// How many claims the endpoint's tenant may have.
     func countMax(of endpoint: String) -> Int
 }
 
-/// The leases of a cluster, as one node sees them.
-public struct LeaseBook {
+/// The claims of a cluster, as one node sees them.
+public struct ClaimBook {
     /// The text of `old` must be withdrawn from gossip, and the text of `new` published.
     public struct Change: Equatable, Sendable {
         public let name: ClaimName
-        public let old: Lease?
-        public let new: Lease?
+        public let old: Claim?
+        public let new: Claim?
 
         /// The endpoint that has the name now.
         public var owner: ExactName? { new.flatMap { $0.isReleased ? nil : $0.endpoint } }
@@ -34,12 +34,12 @@ public struct LeaseBook {
 
         init(tenant: String, subject: UInt64?) {
             self.tenant = tenant
-            self.subject = subject.map { Lease.subject(of: $0, tenant: tenant) }
+            self.subject = subject.map { Claim.subject(of: $0, tenant: tenant) }
         }
     }
 
-    /// Includes released leases, which stop older copies from coming back.
-    public private(set) var records: [ClaimName: Lease] = [:]
+    /// Includes released claims, which stop older copies from coming back.
+    public private(set) var records: [ClaimName: Claim] = [:]
     private var counts: [Holder: Int] = [:]
     private var ports: [ExactName: Set<ClaimName>] = [:]
     private var changes: [Change] = []
@@ -49,8 +49,8 @@ public struct LeaseBook {
     /// A node grants up to `countMax` names. It accepts twice as many from others, because both sides of a partition grant names.
     public init(countMax: Int = 16_384) { self.countMax = countMax }
 
-    /// The lease of a name, unless it was released.
-    public subscript(name: ClaimName) -> Lease? { records[name].flatMap { $0.isReleased ? nil : $0 } }
+    /// The claim of a name, unless it was released.
+    public subscript(name: ClaimName) -> Claim? { records[name].flatMap { $0.isReleased ? nil : $0 } }
 
     public func ports(of endpoint: String) -> [ClaimName] { (ports[endpoint] ?? []).sorted() }
 
@@ -63,14 +63,14 @@ public struct LeaseBook {
     // MARK: Claims
 
     /// Decides on all claims of an offer together and changes nothing. Pass the result to `merge` to grant it.
-    /// `blocker` is a reason to grant nothing new. It does not affect the leases that the endpoint already has.
+    /// `blocker` is a reason to grant nothing new. It does not affect the claims that the endpoint already has.
     public func decide(
         _ request: TunnelOffer, of endpoint: String, rules: some ClaimRules, blocker: ClaimRefusal.Reason?, now: UInt64
-    ) throws(ClaimRefusal) -> [Lease] {
+    ) throws(ClaimRefusal) -> [Claim] {
         var names = request.offer.names
         if request.offer.port == .any { names.append(try choosePort(request, endpoint, rules)) }
-        let tenant = Lease.tenant(of: endpoint)
-        var leases: [Lease] = []
+        let tenant = Claim.tenant(of: endpoint)
+        var claims: [Claim] = []
         var added = 0
         for name in names {
             let known = self[name]
@@ -78,22 +78,22 @@ public struct LeaseBook {
             if let reason = rules.objection(to: name, of: endpoint, isNew: isNew) { throw ClaimRefusal(reason, name) }
             if let known {
                 if isNew { throw ClaimRefusal(.taken, name) }
-                leases.append(Self.renewed(known, now))
+                claims.append(Self.renewed(known, now))
                 continue
             }
             added += 1
             let limits: [(isReached: Bool, reason: ClaimRefusal.Reason)] = [
-                (name.text.utf8.count + endpoint.utf8.count > Lease.namesBytesMax, .tooLong),
+                (name.text.utf8.count + endpoint.utf8.count > Claim.namesBytesMax, .tooLong),
                 (counts[Holder(tenant: tenant, subject: request.holder), default: 0] + added > request.countMax, .tokenLimit),
                 (counts[Holder(tenant: tenant, subject: nil), default: 0] + added > rules.countMax(of: endpoint), .tenantLimit),
                 (heldCount + added > countMax, .full),
             ]
             if let reason = blocker ?? limits.first(where: \.isReached)?.reason { throw ClaimRefusal(reason, name) }
             let round = records[name].map { $0.round &+ 1 } ?? 0
-            let lease = Lease(name: name, endpoint: endpoint, holder: request.holder, round: round, granted: now, heldUntil: 0)
-            leases.append(Self.renewed(lease, now))
+            let claim = Claim(name: name, endpoint: endpoint, holder: request.holder, round: round, granted: now, heldUntil: 0)
+            claims.append(Self.renewed(claim, now))
         }
-        return leases
+        return claims
     }
 
     /// The endpoint keeps its port. The search for a free one starts at a hash of the endpoint's name. Two nodes then choose the same
@@ -118,26 +118,26 @@ public struct LeaseBook {
     // MARK: Records
 
     /// Takes a record from `decide`, from another node or from disk.
-    public mutating func merge(_ lease: Lease, now: UInt64) {
-        guard lease.heldUntil > now / 1_000 else { return }
-        if records[lease.name] == nil, !lease.isReleased, records.count >= 2 * countMax { forgetOldestReleases() }
-        guard let known = records[lease.name] else { return records.count < 2 * countMax ? set(lease.name, lease) : () }
-        set(lease.name, known.heldUntil > now / 1_000 ? known.merged(with: lease) : lease)
+    public mutating func merge(_ claim: Claim, now: UInt64) {
+        guard claim.heldUntil > now / 1_000 else { return }
+        if records[claim.name] == nil, !claim.isReleased, records.count >= 2 * countMax { forgetOldestReleases() }
+        guard let known = records[claim.name] else { return records.count < 2 * countMax ? set(claim.name, claim) : () }
+        set(claim.name, known.heldUntil > now / 1_000 ? known.merged(with: claim) : claim)
     }
 
-    /// Takes a backup's leases, whose holds have been extended. One that has expired comes back as a new grant of the first round.
+    /// Takes a backup's claims, whose holds have been extended. One that has expired comes back as a new grant of the first round.
     /// If the cluster has lived on out of reach, every record that it has of the name therefore wins.
-    public mutating func restore(_ leases: [Lease], now: UInt64) {
+    public mutating func restore(_ claims: [Claim], now: UInt64) {
         // An endpoint with several ports prefers its oldest, so the grants keep their order.
-        for (position, stored) in leases.sorted(by: { $0.granted < $1.granted }).enumerated() {
-            var lease = stored
-            if records[lease.name] == nil {
-                lease.round = 0
-                lease.granted = now + UInt64(position)
-            } else if records[lease.name]?.granted != lease.granted {
+        for (position, stored) in claims.sorted(by: { $0.granted < $1.granted }).enumerated() {
+            var claim = stored
+            if records[claim.name] == nil {
+                claim.round = 0
+                claim.granted = now + UInt64(position)
+            } else if records[claim.name]?.granted != claim.granted {
                 continue
             }
-            merge(lease, now: now)
+            merge(claim, now: now)
         }
     }
 
@@ -145,28 +145,28 @@ public struct LeaseBook {
     private mutating func forgetOldestReleases() {
         guard heldCount < records.count else { return }
         let released = records.values.filter(\.isReleased).sorted { ($0.heldUntil, $0.granted) < ($1.heldUntil, $1.granted) }
-        for lease in released.prefix(max(1, countMax / 16)) { set(lease.name, nil) }
+        for claim in released.prefix(max(1, countMax / 16)) { set(claim.name, nil) }
     }
 
     /// Extends the hold of a name that an agent uses. Call it at least once a minute.
     public mutating func renew(_ name: ClaimName, now: UInt64) {
-        if let lease = self[name] { set(name, Self.renewed(lease, now)) }
+        if let claim = self[name] { set(name, Self.renewed(claim, now)) }
     }
 
-    private static func renewed(_ lease: Lease, _ now: UInt64) -> Lease {
-        let needed = now / 1_000 + Lease.holdSeconds
-        var lease = lease
-        if lease.heldUntil < needed + 120 { lease.heldUntil = needed + Lease.renewalSeconds }
-        return lease
+    private static func renewed(_ claim: Claim, _ now: UInt64) -> Claim {
+        let needed = now / 1_000 + Claim.holdSeconds
+        var claim = claim
+        if claim.heldUntil < needed + 120 { claim.heldUntil = needed + Claim.renewalSeconds }
+        return claim
     }
 
-    /// Frees a name. Returns its lease, or nil if nobody has the name.
-    public mutating func release(_ name: ClaimName, now: UInt64) -> Lease? {
-        guard let lease = self[name] else { return nil }
-        var released = Self.renewed(lease, now)
+    /// Frees a name. Returns its claim, or nil if nobody has the name.
+    public mutating func release(_ name: ClaimName, now: UInt64) -> Claim? {
+        guard let claim = self[name] else { return nil }
+        var released = Self.renewed(claim, now)
         released.isReleased = true
         set(name, released)
-        return lease
+        return claim
     }
 
     /// Forgets the records whose hold has ended. Returns whether there were any: a rival record may win now.
@@ -177,7 +177,7 @@ public struct LeaseBook {
         return !ended.isEmpty
     }
 
-    private mutating func set(_ name: ClaimName, _ new: Lease?) {
+    private mutating func set(_ name: ClaimName, _ new: Claim?) {
         let old = records[name]
         guard old != new else { return }
         if let old { index(old, -1) }
@@ -186,16 +186,16 @@ public struct LeaseBook {
         changes.append(Change(name: name, old: old, new: new))
     }
 
-    private mutating func index(_ lease: Lease, _ step: Int) {
-        if lease.isReleased { return }
+    private mutating func index(_ claim: Claim, _ step: Int) {
+        if claim.isReleased { return }
         heldCount += step
-        for holder in [Holder(tenant: lease.tenant, subject: lease.holder), Holder(tenant: lease.tenant, subject: nil)] {
+        for holder in [Holder(tenant: claim.tenant, subject: claim.holder), Holder(tenant: claim.tenant, subject: nil)] {
             let count = counts[holder, default: 0] + step
             counts[holder] = count > 0 ? count : nil
         }
-        guard lease.name.isPort else { return }
-        let own = ports[lease.endpoint] ?? []
-        let changed = step > 0 ? own.union([lease.name]) : own.subtracting([lease.name])
-        ports[lease.endpoint] = changed.isEmpty ? nil : changed
+        guard claim.name.isPort else { return }
+        let own = ports[claim.endpoint] ?? []
+        let changed = step > 0 ? own.union([claim.name]) : own.subtracting([claim.name])
+        ports[claim.endpoint] = changed.isEmpty ? nil : changed
     }
 }

@@ -1,4 +1,4 @@
-// The values of the tagged fields that carry claims and leases. All are lines of text; docs/dev/protocol-control.md lists them.
+// The values of the tagged fields that carry claims and claims. All are lines of text; docs/dev/protocol-control.md lists them.
 
 public import PikoBase
 
@@ -49,8 +49,8 @@ public enum ClaimVerdict: Equatable, Sendable {
     }
 }
 
-/// One change of a worker's table of leases and kinds.
-public enum LeaseUpdate: Equatable, Sendable {
+/// One change of a worker's table of claims and kinds.
+public enum ClaimUpdate: Equatable, Sendable {
     /// The updates up to `end` replace the whole table.
     case begin
     case end

@@ -8,34 +8,34 @@ import PikoReactor
 import PikoServerSettings
 
 /// Reads the file that `piko server restore` has left, and removes it once the node has decided.
-final class RestoredLeases {
+final class RestoredClaims {
     private let parts: NodeParts
-    private let store: LeaseStore
+    private let store: ClaimStore
     private let queue: DiskQueue
-    private var leases: [Lease]?
+    private var claims: [Claim]?
 
     /// The peers of a restored pod are new too, and start without claims.
     private static let isInNewCluster = ProgramEnvironment.variables[NodeFiles.restoreVariable] != nil
 
-    init(_ parts: NodeParts, store: LeaseStore) {
+    init(_ parts: NodeParts, store: ClaimStore) {
         self.parts = parts
         self.store = store
         queue = DiskQueue(parts.disk)
     }
 
     /// Meanwhile, a new claim could take one of the names.
-    var isUndecided: Bool { leases != nil }
+    var isUndecided: Bool { claims != nil }
 
     func start(_ config: ServerConfig) {
-        leases = StateFile.peek(StateFormat(name: LeaseFile.restoredName), config).flatMap(LeaseFile.parse)?.leases
+        claims = StateFile.peek(StateFormat(name: ClaimFile.restoredName), config).flatMap(ClaimFile.parse)?.claims
         decide()
     }
 
     /// Does nothing while the node still looks for its peers.
     func decide() {
-        guard Self.isInNewCluster || parts.records.progress != .catchingUp, let restored = leases.take() else { return }
+        guard Self.isInNewCluster || parts.records.progress != .catchingUp, let restored = claims.take() else { return }
         if Self.isInNewCluster || parts.records.roster.live.isEmpty { store.change { book, now in book.restore(restored, now: now) } }
-        let path = "\(parts.state.path())/\(LeaseFile.restoredName)"
+        let path = "\(parts.state.path())/\(ClaimFile.restoredName)"
         store.file.save { [queue] isSaved in
             if isSaved { queue.run(at: path, { FileContents.remove(path) }, then: { _ in }) }
         }

@@ -1,4 +1,4 @@
-// Keeps the node's leases on disk and in gossip.
+// Keeps the node's claims on disk and in gossip.
 
 import PikoBase
 import PikoFeatureSeam
@@ -6,40 +6,40 @@ import PikoGossip
 import PikoOwners
 import PikoReactor
 
-/// The book of leases with its two copies.
-final class LeaseStore {
+/// The book of claims with its two copies.
+final class ClaimStore {
     private let cluster: () -> Cluster?
-    private(set) var book = LeaseBook()
+    private(set) var book = ClaimBook()
     let file: StateFile
-    /// Whether a lease was renewed or has expired since the last save.
+    /// Whether a claim was renewed or has expired since the last save.
     private var hasMinorChanges = false
     /// The names that this node has granted and the disk does not have yet.
     private var unsaved: Set<ClaimName> = []
     /// Receives every change after it is published.
-    var changed: (LeaseBook.Change) -> Void = { _ in }
+    var changed: (ClaimBook.Change) -> Void = { _ in }
 
     init(in folder: StateFolder, cluster: @escaping () -> Cluster?) {
         self.cluster = cluster
         file = StateFile(.leases, in: folder)
         file.merge = { [unowned self] bytes in
-            guard let (leases, damaged) = LeaseFile.parse(bytes) else { return .unusable("has an unknown format; restore it or remove it") }
-            merge(leases)
+            guard let (claims, damaged) = ClaimFile.parse(bytes) else { return .unusable("has an unknown format; restore it or remove it") }
+            merge(claims)
             return damaged > 0 ? .incomplete("skipped damaged lines in the file of claims") : .merged
         }
-        file.contents = { [unowned self] in LeaseFile.body(of: book.records.values) }
+        file.contents = { [unowned self] in ClaimFile.body(of: book.records.values) }
     }
 
     /// Milliseconds since 1970.
     static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000 }
 
-    func merge(_ leases: [Lease]) { change { book, now in for lease in leases { book.merge(lease, now: now) } } }
+    func merge(_ claims: [Claim]) { change { book, now in for claim in claims { book.merge(claim, now: now) } } }
 
     /// Runs `body` on the book, then publishes and saves what has changed.
-    func change<Value>(_ body: (inout LeaseBook, _ now: UInt64) -> Value) -> Value {
+    func change<Value>(_ body: (inout ClaimBook, _ now: UInt64) -> Value) -> Value {
         let value = body(&book, Self.now)
         for change in book.takeChanges() {
-            if let new = change.new { cluster()?.publish(.lease(new), isPresent: true) }
-            if let old = change.old { cluster()?.publish(.lease(old), isPresent: false) }
+            if let new = change.new { cluster()?.publish(.claim(new), isPresent: true) }
+            if let old = change.old { cluster()?.publish(.claim(old), isPresent: false) }
             // A mere renewal waits for the next regular save.
             if change.old?.granted != change.new?.granted || change.isLoss { file.save() } else { hasMinorChanges = true }
             if change.owner == nil { unsaved.remove(change.name) }
@@ -53,14 +53,14 @@ final class LeaseStore {
         hasMinorChanges = false
     }
 
-    /// Notes a new lease that must reach the disk before an agent hears of it.
+    /// Notes a new claim that must reach the disk before an agent hears of it.
     func promise(_ name: ClaimName) { unsaved.insert(name) }
 
-    /// Calls `done` when the disk has these leases, or has failed.
-    func whenSaved(_ leases: [Lease], _ done: @escaping (_ isSaved: Bool) -> Void) {
-        guard leases.contains(where: { unsaved.contains($0.name) }) else { return done(true) }
+    /// Calls `done` when the disk has these claims, or has failed.
+    func whenSaved(_ claims: [Claim], _ done: @escaping (_ isSaved: Bool) -> Void) {
+        guard claims.contains(where: { unsaved.contains($0.name) }) else { return done(true) }
         file.save { [unowned self] isSaved in
-            if isSaved { unsaved.subtract(leases.filter { book[$0.name]?.granted == $0.granted }.map(\.name)) }
+            if isSaved { unsaved.subtract(claims.filter { book[$0.name]?.granted == $0.granted }.map(\.name)) }
             done(isSaved)
         }
     }

@@ -5,13 +5,13 @@ import PikoControl
 import PikoServerSettings
 
 /// The owners of claimed hosts and ports, and the kinds of endpoints.
-final class LeaseTable {
+final class ClaimTable {
     private struct Contents {
         var hosts: [String: String] = [:]
         var ports: [ClaimName: String] = [:]
         var kinds: [ExactName: EndpointKind] = [:]
 
-        mutating func apply(_ update: LeaseUpdate) {
+        mutating func apply(_ update: ClaimUpdate) {
             switch update {
             case .owner(.host(let host), let endpoint): hosts[host] = endpoint
             case .owner(let port, let endpoint): ports[port] = endpoint
@@ -46,7 +46,7 @@ final class LeaseTable {
     }
 
     /// `claimed`: the same hosts, for the map of owners.
-    func apply(_ update: LeaseUpdate, _ claimed: inout OwnerIndex) {
+    func apply(_ update: ClaimUpdate, _ claimed: inout OwnerIndex) {
         switch update {
         case .begin: next = Contents()
         case .end:

@@ -11,9 +11,9 @@ import PikoOwners
 import PikoServerSettings
 import PikoTelemetry
 
-/// The operator's view of the leases.
+/// The operator's view of the claims.
 struct ClaimOperations: OperationSource {
-    let leases: LeaseKeeper
+    let keeper: ClaimKeeper
     let lifecycle: Lifecycle
     let log: Logger
     let nodeID: () -> String
@@ -42,7 +42,7 @@ struct ClaimOperations: OperationSource {
     }
 
     private var claims: [ClaimDocument] {
-        leases.store.book.records.values.filter { !$0.isReleased }.sorted { $0.name < $1.name }.map(document)
+        keeper.store.book.records.values.filter { !$0.isReleased }.sorted { $0.name < $1.name }.map(document)
     }
 
     private var routes: [RouteDocument] {
@@ -52,26 +52,26 @@ struct ClaimOperations: OperationSource {
             document.stripsPath = route.stripsPath ? true : nil
             return document
         }
-        var all = leases.config.proxy.routes.map { document($0, endpoint: $0.endpointID) }
-        for tenant in leases.config.upstream.tenants {
+        var all = keeper.config.proxy.routes.map { document($0, endpoint: $0.endpointID) }
+        for tenant in keeper.config.upstream.tenants {
             all += tenant.routes.map { document($0, endpoint: "\(tenant.id)/\($0.endpointID)") }
         }
         return all
     }
 
-    private func document(_ lease: Lease) -> ClaimDocument {
-        let isBlocked = leases.policy.objection(to: lease.name, of: lease.endpoint.text, isNew: false) != nil
-        let now = LeaseStore.now
-        var claim = ClaimDocument()
-        claim.target = Self.target(of: lease)
-        claim.state = isBlocked ? .blocked : leases.facts.holds(.use(lease.name)) ? .active : .held
-        claim.ageSeconds = (now - min(now, lease.granted)) / 1_000
-        claim.heldUntil = claim.state == .active ? nil : DateTime(unixSeconds: lease.heldUntil)
-        return claim
+    private func document(_ claim: Claim) -> ClaimDocument {
+        let isBlocked = keeper.policy.objection(to: claim.name, of: claim.endpoint.text, isNew: false) != nil
+        let now = ClaimStore.now
+        var document = ClaimDocument()
+        document.target = Self.target(of: claim)
+        document.state = isBlocked ? .blocked : keeper.facts.holds(.use(claim.name)) ? .active : .held
+        document.ageSeconds = (now - min(now, claim.granted)) / 1_000
+        document.heldUntil = document.state == .active ? nil : DateTime(unixSeconds: claim.heldUntil)
+        return document
     }
 
-    private static func target(of lease: Lease) -> ClaimTarget {
-        target(lease.name.isPort ? .port : .host, lease.name.text, endpoint: lease.endpoint.text)
+    private static func target(of claim: Claim) -> ClaimTarget {
+        target(claim.name.isPort ? .port : .host, claim.name.text, endpoint: claim.endpoint.text)
     }
 
     private static func target(_ kind: ClaimTarget.Kind, _ name: String, endpoint: String) -> ClaimTarget {
@@ -115,11 +115,11 @@ struct ClaimOperations: OperationSource {
         guard lifecycle.machine.isServing, !lifecycle.isFrozen else {
             throw Refusal(.conflict, "the node is \(lifecycle.machine.stateName)")
         }
-        for name in names where leases.store.book[name] == nil { throw Self.unclaimed(name.phrase) }
-        let released = leases.store.change { book, now in names.compactMap { book.release($0, now: now) } }
-        leases.flush()
-        for lease in released { logRelease(of: lease) }
-        leases.store.file.save { [file = leases.store.file] _ in
+        for name in names where keeper.store.book[name] == nil { throw Self.unclaimed(name.phrase) }
+        let released = keeper.store.change { book, now in names.compactMap { book.release($0, now: now) } }
+        keeper.flush()
+        for claim in released { logRelease(of: claim) }
+        keeper.store.file.save { [file = keeper.store.file] _ in
             done(released.map(Self.target(of:)), file.failure.map { "released, but a restart could undo it: \($0); fix server.state_dir" })
         }
     }
@@ -134,10 +134,10 @@ struct ClaimOperations: OperationSource {
             detail: released.map { "endpoint \($0.endpoint)" }.joined(separator: ", "))
     }
 
-    func logRelease(of lease: Lease) {
+    func logRelease(of claim: Claim) {
         log.info(.server, "claim released") {
-            $0.field("claim", lease.name.phrase)
-            $0.field("endpoint-id", lease.endpoint.text)
+            $0.field("claim", claim.name.phrase)
+            $0.field("endpoint-id", claim.endpoint.text)
         }
     }
 }
