@@ -53,7 +53,7 @@ public final class SignalSource {
             handler(SIGHUP)
         case .unclear:
             doubtful = sender
-            doubt?.schedule(after: TerminalHangup.doubtTime)
+            doubt?.schedule(after: TerminalHangup.suspicionTime)
         case .end:
             end()
         case .nothing:

@@ -21,12 +21,12 @@ public struct TerminalHangup: Sendable {
         case end
         /// The terminal was closed, but the program was started to outlive it (`nohup`).
         case nothing
-        /// The shell sent it and the terminal is still there: ask again after `doubtTime`.
+        /// The shell sent it and the terminal is still there: ask again after `suspicionTime`.
         case unclear
     }
 
     /// How long a shell may take to end after it has told its jobs.
-    public static let doubtTime = Duration.milliseconds(200)
+    public static let suspicionTime = Duration.milliseconds(200)
 
     private let hadTerminal: Bool
     private let outlivesTerminal: Bool
@@ -45,7 +45,7 @@ public struct TerminalHangup: Sendable {
             hadTerminal: cio_process_has_terminal(), outlivesTerminal: cio_signal_ignores_hangup(), shells: [getppid(), getsid(0)])
     }
 
-    /// What a SIGHUP means. `isLate`: it came `doubtTime` ago.
+    /// What a SIGHUP means. `isLate`: it came `suspicionTime` ago.
     public func meaning(of sender: Sender, hasTerminal: Bool, isLate: Bool = false) -> Meaning {
         switch sender {
         case .kernel:

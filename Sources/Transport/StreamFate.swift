@@ -1,4 +1,4 @@
-// Decides whether an open stream waits or is cut when its path is in doubt. Servers and agents ask here for every kind of path. Pure.
+// Decides whether an open stream waits or is cut when its path is suspect. Servers and agents ask here for every kind of path. Pure.
 //
 // A stream waits like plain TCP while its path may come back and its visitor has nowhere else to go. `YamuxLimits.absenceMax` bounds that.
 

@@ -20,10 +20,10 @@ struct ReuseMachine {
 
     private static let proofTime = Duration.seconds(1)
     /// An overloaded uWSGI also answers a waiting connection after our close. So that sign does not count soon after its own closes.
-    private static let doubtTime = Duration.seconds(10)
+    private static let suspicionTime = Duration.seconds(10)
 
     private(set) var keepsConnections = false
-    private var doubtedUntil = Instant(nanoseconds: 0)
+    private var suspectUntil = Instant(nanoseconds: 0)
 
     mutating func handle(_ event: Event, now: Instant) {
         switch event {
@@ -33,9 +33,9 @@ struct ReuseMachine {
             if time >= Self.proofTime { keepsConnections = true }
         case .closedByService(let time):
             keepsConnections = time >= Self.proofTime
-            if !keepsConnections { doubtedUntil = now + Self.doubtTime }
+            if !keepsConnections { suspectUntil = now + Self.suspicionTime }
         case .closeFreedSlot:
-            if now >= doubtedUntil { keepsConnections = true }
+            if now >= suspectUntil { keepsConnections = true }
         }
     }
 }

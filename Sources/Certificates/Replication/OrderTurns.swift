@@ -70,8 +70,8 @@ final class OrderTurns {
         let matter = subjects + [own]
         if differentSince.count > Self.differencesMax { differentSince = [:] }
         differentSince[matter] = differs ? differentSince[matter] ?? now : nil
-        let doubts = Array(silentSince.values) + [differentSince[matter]].compactMap { $0 }
-        guard table.conclude(isPermitted: isFree && doubts.allSatisfy { now - $0 > Self.patience }) else { return nil }
+        let suspectSince = Array(silentSince.values) + [differentSince[matter]].compactMap { $0 }
+        guard table.conclude(isPermitted: isFree && suspectSince.allSatisfy { now - $0 > Self.patience }) else { return nil }
         return subjects.map { subject in OrderTurn { [self] in table.release(subject) } }
     }
 }

@@ -16,29 +16,29 @@ enum Vantage: Equatable {
 /// An open tunnel proves nothing, because a dead one lasts until its next ping, which may be minutes away. Only arriving bytes do.
 struct VantageWatch {
     /// When the node lost its peers, or after that its last tunnel.
-    private var doubtedSince: Instant?
+    private var suspectSince: Instant?
     private var firstHeard: Instant?
 
     /// When a network returns, agents may arrive this long before the other nodes do.
     private static let proofTime = Duration.seconds(30)
 
-    var hasLostPeers: Bool { doubtedSince != nil }
+    var hasLostPeers: Bool { suspectSince != nil }
 
     mutating func notePeers(areLost: Bool, at now: Instant) {
         guard areLost != hasLostPeers else { return }
-        doubtedSince = areLost ? now : nil
+        suspectSince = areLost ? now : nil
         firstHeard = nil
     }
 
     mutating func noteHeard(at time: Instant) {
-        guard let doubtedSince, time > doubtedSince, firstHeard == nil else { return }
+        guard let suspectSince, time > suspectSince, firstHeard == nil else { return }
         firstHeard = time
     }
 
     mutating func noteEnd(_ cause: OutageCause, tunnelsLeft: Int, at now: Instant) {
         if cause == .stopped { noteHeard(at: now) }
         guard hasLostPeers, cause == .silent, tunnelsLeft == 0 else { return }
-        doubtedSince = now
+        suspectSince = now
         firstHeard = nil
     }
 

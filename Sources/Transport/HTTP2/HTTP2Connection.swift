@@ -14,7 +14,7 @@ open class HTTP2Connection: ChannelDelegate {
     private static let tick: Duration = .seconds(2)
     /// How long a channel waits for another stream.
     private static let channelIdleTime: Duration = .seconds(10)
-    private static let doubtTime: Duration = .milliseconds(250)
+    private static let suspicionTime: Duration = .milliseconds(250)
     private static let flushBytes: Int = 32_768
 
     final let loop: Loop
@@ -267,7 +267,7 @@ open class HTTP2Connection: ChannelDelegate {
 
     /// A request was given up without an answer. If nothing else came either, the connection may be dead and gets no new requests.
     final func retireIfSilent(since sent: Instant) {
-        if loop.now - max(sent, lastReceived) >= Self.doubtTime { goAway() }
+        if loop.now - max(sent, lastReceived) >= Self.suspicionTime { goAway() }
     }
 
     final func remove(_ channel: HTTP2Channel) { channels[channel.slot] = nil }

@@ -90,7 +90,7 @@ final class PathCheck: ChannelDelegate {
     }
 
     /// The next connection probes again if the last probe found an obstacle.
-    func doubtObstacle() { if verdict != .clear { judgedAt = nil } }
+    func recheckObstacle() { if verdict != .clear { judgedAt = nil } }
 
     /// Calls `done` when the running probe ends.
     func wait(_ waiter: AnyObject, done: @escaping () -> Void) { waiting[ObjectIdentifier(waiter)] = done }

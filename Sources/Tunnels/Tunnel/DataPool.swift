@@ -85,7 +85,7 @@ final class DataPool {
     func granted(by connection: ServerConnection, pathTest: PathTest?) {
         self.pathTest = pathTest
         // Whatever ended the last session may also have cut the probe.
-        if pathTest == .echo { connection.server.check(for: .echo).doubtObstacle() }
+        if pathTest == .echo { connection.server.check(for: .echo).recheckObstacle() }
         connector = connection.server
         addresses = connection.proxy == nil ? connection.peer.map(AddressChoice.first) ?? .any : .any
         credential = connection.upgraded.credential

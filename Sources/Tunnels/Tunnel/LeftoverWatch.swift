@@ -79,7 +79,7 @@ final class LeftoverWatch {
             guard let line = listener.current?.calls else { return }
             reportLoss(on: line)
         }
-        let hasAsked = ask(about: doubtedNodes.map { String($0) })
+        let hasAsked = ask(about: suspectNodes.map { String($0) })
         if ended.isEmpty, losses.isEmpty, !hasAsked, listener.retired.isEmpty { return }
         quickReviews = max(0, quickReviews - 1)
         timer.schedule(after: quickReviews > 0 || !suspects.isEmpty ? Self.quickInterval : interval)
@@ -172,13 +172,13 @@ final class LeftoverWatch {
     // MARK: Lost nodes
 
     /// The nodes that carry streams, unless a session there answers. A node that is only cut off from the cluster keeps its visitors.
-    private var doubtedNodes: Set<UInt64> {
+    private var suspectNodes: Set<UInt64> {
         let answering = listener.retired.filter { !$0.isSilent }.compactMap(\.name?.node)
         let used = listener.retired.compactMap(\.name?.node) + connections.compactMap(\.node)
         return Set(used).subtracting(answering)
     }
 
-    /// Returns whether any of the nodes is in doubt.
+    /// Returns whether any of the nodes is suspect.
     private func ask(about nodes: [String]) -> Bool {
         let home = listener.current?.name.map { String($0.node) }
         let others = nodes.filter { $0 != home }
@@ -199,7 +199,7 @@ final class LeftoverWatch {
 
     /// The cluster has given up that node.
     func cutStreams(at node: UInt64) {
-        guard doubtedNodes.contains(node), StreamFate(.nodeGivenUp) == .cut else { return }
+        guard suspectNodes.contains(node), StreamFate(.nodeGivenUp) == .cut else { return }
         let listener = listener
         listener.logger.warn(.client, "the cluster has given up a node; its streams are cut") { $0.field("endpoint-id", listener.endpoint) }
         for connection in listener.pool?.busyConnections ?? [] where connection.node == node { connection.abort(for: .tunnelLost) }

@@ -22,8 +22,8 @@ final class ServiceReport {
     init(_ line: SessionLine, service: TunnelService) {
         self.line = line
         self.service = service
-        // The doubt may be days old, and an earlier session has reported it.
-        if case .inDoubt = service.state { reported = service.state }
+        // The suspicion may be days old, and an earlier session has reported it.
+        if case .suspect = service.state { reported = service.state }
         serviceChanged()
     }
 
@@ -32,14 +32,14 @@ final class ServiceReport {
         if !settling.isScheduled { settling.schedule(after: Self.settleTime) }
     }
 
-    /// Only an outage is repeated, so the server's warning about a doubt lapses.
+    /// Only an outage is repeated, so the server's warning about a suspicion lapses.
     private func send() {
         guard service.state != reported || reported == .down else { return }
         reported = service.state
         let member =
             switch reported {
             case .reachable: #""reachable":true"#
-            case .inDoubt: #""in_doubt":true"#
+            case .suspect: #""in_doubt":true"#
             case .down: #""reachable":false"#
             }
         line.call(Array(#"{"call":"service",\#(member)}"#.utf8)) { _ in }

@@ -8,16 +8,16 @@ internal import PikoBase
 enum ServiceState: Equatable {
     case reachable
     /// Clients have failed, but so close together that the service may only have restarted.
-    case inDoubt(since: Instant)
+    case suspect(since: Instant)
     case down
 
     private static let restartTimeMax = Duration.seconds(30)
 
-    /// The doubt never expires, because a service may have only one client a night.
+    /// The suspicion never expires, because a service may have only one client a night.
     func afterFailedClient(at now: Instant) -> ServiceState {
         switch self {
-        case .reachable: .inDoubt(since: now)
-        case .inDoubt(let since): now - since < Self.restartTimeMax ? self : .down
+        case .reachable: .suspect(since: now)
+        case .suspect(let since): now - since < Self.restartTimeMax ? self : .down
         case .down: .down
         }
     }

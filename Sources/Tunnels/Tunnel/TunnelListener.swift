@@ -103,8 +103,8 @@ package final class TunnelListener {
     /// The last attempt's connection, if it ended with the server's refusal.
     private var refusedWay: NetworkWay?
     /// Whether another session is to replace the current one only because its server does not answer.
-    private var isDoubted = false
-    /// Whether the doubted session has answered while it was too late to cancel the attempt.
+    private var isSuspect = false
+    /// Whether the suspect session has answered while it was too late to cancel the attempt.
     private var hasAnsweredLate = false
     private var silence: SilenceWatch?
     private(set) lazy var leftovers = LeftoverWatch(self, loop: loop, keepAlive: keepAlive)
@@ -199,7 +199,7 @@ package final class TunnelListener {
             $0.field("addr", sessionServer)
         }
         leaveServer()
-        isDoubted = false
+        isSuspect = false
         // A node that only has new workers keeps its agents. Otherwise it refuses the attempt.
         home = way?.peer
         report(.draining(server: sessionServer))
@@ -226,7 +226,7 @@ package final class TunnelListener {
         }
         leaveServer()
         suspectSilentNode()
-        isDoubted = true
+        isSuspect = true
         send(.peerWentAway)
     }
 
@@ -240,12 +240,12 @@ package final class TunnelListener {
     func sessionWasHeard(_ session: TunnelSession) {
         guard session === current else { return }
         silence?.end()
-        guard isDoubted else { return }
+        guard isSuspect else { return }
         if let way { sessionConnector?.trust(way.peer, since: loop.now) }
         // A server that has the attempt's request may already send visitors through the new session.
         hasAnsweredLate = attempt?.awaitsResponse == true
         if hasAnsweredLate { return }
-        isDoubted = false
+        isSuspect = false
         hasMovedOn = false
         attempts = 0
         if let server = chooseServer(.back) { connector = server }
@@ -270,7 +270,7 @@ package final class TunnelListener {
         absent = session
         current = nil
         retire(session, closingOldest: machine.countRetired())
-        if !isDoubted { suspectSilentNode() }
+        if !isSuspect { suspectSilentNode() }
         lostSession(reason: Self.noAnswer)
         return true
     }
@@ -283,7 +283,7 @@ package final class TunnelListener {
         if session === absent { absent = nil }
         if session === current {
             current = nil
-            if failure == .keepAliveTimeout, !isDoubted { suspectSilentNode() }
+            if failure == .keepAliveTimeout, !isSuspect { suspectSilentNode() }
             lostSession(reason: failure == .keepAliveTimeout ? Self.noAnswer : Self.text(error))
         } else if let index = retired.firstIndex(where: { $0 === session }) {
             retired.remove(at: index)
@@ -319,7 +319,7 @@ package final class TunnelListener {
             $0.field("from", way.local.host)
             $0.field("to", "\(now)")
         }
-        isDoubted = false
+        isSuspect = false
         if machine.isSettled { send(.peerWentAway) } else { tryAgainSoon(source) }
     }
 
@@ -363,7 +363,7 @@ package final class TunnelListener {
         sessionConnector = connection.server
         home = nil
         nodeTag = connection.upgraded.nodeTag
-        if way != nil, current == nil || isDoubted { recovered() }
+        if way != nil, current == nil || isSuspect { recovered() }
         if !sessionServer.isEmpty { leftovers.probe() }
         previous = current
         current = TunnelSession(
@@ -390,7 +390,7 @@ package final class TunnelListener {
         absent = nil
         if exchange(&isLockedOut, with: false) { lockout?.ended() }
         isWayOutdated = false
-        isDoubted = false
+        isSuspect = false
         silence?.end()
         hasMovedOn = false
         attempts = 0
@@ -539,7 +539,7 @@ package final class TunnelListener {
         attemptBegan = loop.now
         target.offersZeroCopy = service.isZeroCopy
         target.triesAllAddresses = !machine.outage.isLongRefusal
-        if isDoubted { connector.tuning.suspectSmallMTU() }
+        if isSuspect { connector.tuning.suspectSmallMTU() }
         refusedWay = nil
         // The session before was lost: the server is to use its data connections no more.
         let isLost = current == nil && absent == nil || isGone(way)

@@ -78,7 +78,7 @@ open class TunnelService {
         guard next != state else { return }
         let wasUnreachable = isUnreachable
         state = next
-        // Only the report to the server tells doubt from an outage.
+        // Only the report to the server tells suspicion from an outage.
         if isUnreachable != wasUnreachable || isReported { reachabilityChanged() }
     }
 

@@ -137,7 +137,7 @@ final class WorkerAnswers {
 
     private func service(of tunnel: Tunnel) -> String {
         guard let load = tunnel.place.flatMap(agents.load) else { return "ok" }
-        if isCurrent(tunnel.serviceDownAt) || isCurrent(tunnel.serviceInDoubtAt) { return "unreachable" }
+        if isCurrent(tunnel.serviceDownAt) || isCurrent(tunnel.serviceSuspectAt) { return "unreachable" }
         // A pause may last only a second. Keep showing the failure for a minute, unless the service has answered since.
         let hasFailed = load.pausedUntil != 0 && load.pausedUntil &+ 60_000_000_000 > loop.now.nanoseconds
         return load.traits.contains(.unhealthy) ? "unhealthy" : hasFailed ? "unreachable" : "ok"

@@ -11,7 +11,7 @@ enum SessionState: Equatable {
     case near
     case ready
     /// Its node may be down, but is worth a try.
-    case doubtful
+    case suspect
     /// It is not where the list says. Its listener is probably reconnecting.
     case missing
     /// It does not answer, so it serves only when nothing else can.
@@ -64,12 +64,12 @@ struct ListenerChoice {
             if state != .failed, best.map({ $0.rank < rank }) ?? true { best = (session, state, rank) }
         }
         guard let best else { return .none }
-        guard best.state == .missing || best.state == .doubtful else { return .use(best.session) }
+        guard best.state == .missing || best.state == .suspect else { return .use(best.session) }
         // A cookie still names the old session of a listener that has reconnected.
         for session in list.sessions where session.hasSameListener(as: best.session) {
             if [.near, .ready].contains(state(of: session, stateOfOpen)) { return .use(session) }
         }
-        return best.state == .doubtful ? .use(best.session) : .wait(best.session)
+        return best.state == .suspect ? .use(best.session) : .wait(best.session)
     }
 
     private func state(of session: ListenerSession, _ stateOfOpen: (ListenerSession) -> SessionState) -> SessionState {
@@ -90,7 +90,7 @@ struct ListenerChoice {
         switch state {
         case .near: 3
         case .ready: 2
-        case .doubtful: 1
+        case .suspect: 1
         case .missing, .silent, .failed: 0
         }
     }

@@ -148,7 +148,7 @@ struct StickyRouting {
         guard let node = port.nodes.node(id), node.address != nil, !route.tried.contains(id) else { return missing(session) }
         if let lostAt = port.nodes.unreachableSince(node) { return now < lostAt + waitTime ? missing(session) : .failed }
         guard port.nodes.doubts(node) else { return .ready }
-        return missing(session) == .failed ? .failed : .doubtful
+        return missing(session) == .failed ? .failed : .suspect
     }
 
     private func missing(_ session: ListenerSession) -> SessionState {

@@ -1,4 +1,4 @@
-// Looks after open streams whose agent or node is in doubt. `StreamFate` decides; the parts in this folder gather its facts.
+// Looks after open streams whose agent or node is suspect. `StreamFate` decides; the parts in this folder gather its facts.
 
 import PikoJSON
 import PikoReactor

@@ -81,7 +81,7 @@ final class Tunnel: MuxSessionDelegate {
     /// When the agent last said that it can't reach its service.
     var serviceDownAt: Instant?
     /// When the agent said that a client has failed, but that the service may only be restarting.
-    var serviceInDoubtAt: Instant?
+    var serviceSuspectAt: Instant?
     /// Whether its agent was asked to connect anew for the sake of balance.
     var wasShed = false
     private var wasAbsent = false

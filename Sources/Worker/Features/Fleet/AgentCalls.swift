@@ -63,7 +63,7 @@ final class AgentCalls {
             return .object([])
         case "service":
             tunnel.serviceDownAt = call["reachable"] == .bool(false) ? port.context.loop.now : nil
-            tunnel.serviceInDoubtAt = call["in_doubt"] == .bool(true) ? port.context.loop.now : nil
+            tunnel.serviceSuspectAt = call["in_doubt"] == .bool(true) ? port.context.loop.now : nil
             return .object([])
         case "report":
             let report = DeviceReport.members(of: call, isEnrolled: port.authentications.isDevice(tunnel))
