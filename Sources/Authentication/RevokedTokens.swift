@@ -16,8 +16,8 @@ public struct RevokedTokens: Sendable {
     public var isEmpty: Bool { tenants.isEmpty }
 
     /// Whether the token is in the list. `tenant`: whose it is; empty: nobody's.
-    public func contains(_ marks: TokenMarks, tenant: [UInt8]) -> Bool {
-        !isEmpty && (isRevoked(marks.id, tenant) || isRevoked(marks.subject, tenant))
+    public func contains(_ digests: TokenDigests, tenant: [UInt8]) -> Bool {
+        !isEmpty && (isRevoked(digests.id, tenant) || isRevoked(digests.subject, tenant))
     }
 
     private func isRevoked(_ mark: UInt64, _ tenant: [UInt8]) -> Bool {

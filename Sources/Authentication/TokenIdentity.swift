@@ -6,7 +6,7 @@ import PikoText
 
 /// Whom a token stands for.
 public struct TokenIdentity: Equatable, Sendable {
-    public var marks: TokenMarks
+    public var digests: TokenDigests
     /// `sub` and `jti`, shortened; empty: the token has none.
     public var subject: String
     public var id: String
@@ -18,14 +18,14 @@ public struct TokenIdentity: Equatable, Sendable {
     /// Bytes of either text.
     public static let textBytesMax = 128
 
-    public init(marks: TokenMarks = TokenMarks(), subject: String = "", id: String = "") {
-        self.marks = marks
+    public init(digests: TokenDigests = TokenDigests(), subject: String = "", id: String = "") {
+        self.digests = digests
         self.subject = subject
         self.id = id
     }
 
     init(_ claims: TokenClaims, key: TokenKey) {
-        marks = TokenMarks(
+        digests = TokenDigests(
             key: key.mark, subject: claims.subject.map(TokenDigest.subject) ?? 0, id: claims.id.map(TokenDigest.id) ?? 0)
         subject = Self.text(claims.subject)
         id = Self.text(claims.id)

@@ -168,9 +168,9 @@ extension ControlMessage {
         case .moveData:
             let agent = try cursor.array(bytes, count: ControlLimits.agentBytes)
             let endpoint = try cursor.endpoint(bytes)
-            var token = TokenMarks()
+            var token = TokenDigests()
             if cursor.offset < bytes.count {
-                token = TokenMarks(key: try cursor.u64(bytes), subject: try cursor.u64(bytes), id: try cursor.u64(bytes))
+                token = TokenDigests(key: try cursor.u64(bytes), subject: try cursor.u64(bytes), id: try cursor.u64(bytes))
             }
             return .moveData(endpoint: endpoint, agent: agent, isUsed: flags & flagUsed != 0, token: token)
         case .agentLeft:

@@ -150,7 +150,7 @@ public enum ControlMessage: Equatable, Sendable {
     case move(listener: ListenerKind, client: PeerAddress, moves: UInt8, bytes: MovedBytes)
     /// An idle data connection for a worker that is in need of one. `isUsed`: an HTTP exchange ended on it before.
     /// `token`: that of the agent, which workers know since version 7. Descriptor: its socket.
-    case moveData(endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenMarks = TokenMarks())
+    case moveData(endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests = TokenDigests())
     /// An agent takes no new streams: its idle data connections are to be closed.
     case agentLeft(endpoint: String, agent: [UInt8])
     /// The bridges of a session's running streams, in the order of the session's state. Descriptors: their sockets.

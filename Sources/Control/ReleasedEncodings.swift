@@ -44,7 +44,7 @@ extension MissedPart {
 }
 
 /// A relay is a `move` with a high `moves` count. Each relay counts down: from 255 to 253, or from 252 to 250 for a TLS client.
-public enum RelayMark {
+public enum MoveCount {
     /// A client's connection stays on its worker after this many moves.
     public static let movesMax: UInt8 = 2
     private static let plain: ClosedRange<UInt8> = 253...255

@@ -267,7 +267,7 @@ extension Worker: SiblingReceiver {
         connections.adopt(descriptor, arrival, input: input)
     }
 
-    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenMarks) {
+    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests) {
         data.take(stream, endpoint: endpoint, agent: agent, isUsed: isUsed, token: token)
     }
 

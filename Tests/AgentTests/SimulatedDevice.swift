@@ -68,7 +68,7 @@ final class SimulatedDevice {
     private(set) var main: Process?
     private(set) var guards: [Process] = []
     private(set) var violations: [String] = []
-    private var mark: UpdateMark?
+    private var marker: UpdateMarker?
     private var highestSerial = 0
 
     init() { restart() }
@@ -84,7 +84,7 @@ final class SimulatedDevice {
     }
 
     func cutPower() {
-        mark = nil
+        marker = nil
         restart()
     }
 
@@ -122,7 +122,7 @@ final class SimulatedDevice {
     private func launch(_ update: SimulatedUpdate?) -> Process {
         guard let installed = ProgramVersion("\(installedVersion).0.0") else { preconditionFailure("no version") }
         let build = UpdateBuild(installed: installed, architecture: "amd64")
-        return Process(UpdateMachine(build, ownDigest: update?.digest, mark: mark, facts, now: now), update)
+        return Process(UpdateMachine(build, ownDigest: update?.digest, marker: marker, facts, now: now), update)
     }
 
     private func begin(_ process: Process) {
@@ -174,13 +174,13 @@ final class SimulatedDevice {
         case .check(let digest):
             process.steps = [{ [self, unowned process] in finish(process, unless: programs[digest] != true) }]
         case .start(let digest, let written):
-            mark = written
+            marker = written
             judgeStart(of: digest)
             handOver(from: process, to: updates[digest])
         case .handBack:
             handOver(from: process, to: nil)
         case .write(let written):
-            mark = written
+            marker = written
         case .keep(let update, let digest):
             keep(update, digest: digest, in: process)
         case .deletePrograms:

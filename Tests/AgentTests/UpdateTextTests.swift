@@ -54,9 +54,9 @@ import Testing
 
     @Test func sharedFormatsStay() {
         #expect(SignedUpdate(text: "a\nb\n", signature: [1, 255]).stored == Array("01ff\na\nb\n".utf8))
-        let mark = UpdateMark(handovers: 2, order: "o", digest: "d", failure: "f")
-        #expect(mark.bytes == Array(#"{"handovers":2,"order":"o","digest":"d","failure":"f"}"#.utf8))
-        #expect(UpdateMark(bytes: mark.bytes) == mark)
+        let marker = UpdateMarker(handovers: 2, order: "o", digest: "d", failure: "f")
+        #expect(marker.bytes == Array(#"{"handovers":2,"order":"o","digest":"d","failure":"f"}"#.utf8))
+        #expect(UpdateMarker(bytes: marker.bytes) == marker)
         #expect(HandoverMessage("trial-over") == .trialOver && HandoverMessage.trialOver.text == "trial-over")
         let start = ProgramStart(path: "/usr/bin/a b", arguments: [], environment: [], stored: ("old", "1.2.3"))
         #expect(start.ofStored("new", at: "/stored").environment == ["PIKO_AGENT_STORED=new 1.2.3 /usr/bin/a b"])

@@ -69,7 +69,7 @@ import Testing
     @Test func aLedgerRefusesWhatItCannotRemember() {
         var ledger = ProofLedger(now: Instant(nanoseconds: 10))
         func spend(_ digest: UInt64, madeAt made: UInt64, now: UInt64) -> Bool {
-            ledger.spend(ProofMark(digest: digest, time: Instant(nanoseconds: made)), now: Instant(nanoseconds: now))
+            ledger.spend(ProofSummary(digest: digest, time: Instant(nanoseconds: made)), now: Instant(nanoseconds: now))
         }
         #expect([9, 21, 11, 11].map { spend(0, madeAt: $0, now: 20) } == [false, false, true, false])
         let flood = 1...UInt64(3 * ProofLedger.proofsMax)

@@ -11,19 +11,19 @@ import Testing
         let (lost, stolen) = (TokenDigest.subject(Array("lost".utf8)), TokenDigest.id(Array("stolen".utf8)))
         let revoked = RevokedTokens([RevokedToken(mark: lost, tenant: "acme"), RevokedToken(mark: stolen, tenant: "")])
         let acme = Array("acme".utf8)
-        #expect(revoked.contains(TokenMarks(subject: lost), tenant: acme) && !revoked.contains(TokenMarks(subject: lost), tenant: []))
-        #expect(revoked.contains(TokenMarks(id: stolen), tenant: []) && revoked.contains(TokenMarks(id: stolen), tenant: acme))
+        #expect(revoked.contains(TokenDigests(subject: lost), tenant: acme) && !revoked.contains(TokenDigests(subject: lost), tenant: []))
+        #expect(revoked.contains(TokenDigests(id: stolen), tenant: []) && revoked.contains(TokenDigests(id: stolen), tenant: acme))
         // A `sub` is no `jti`, and nothing is known of a token without either.
         #expect(TokenDigest.subject(Array("x".utf8)) != TokenDigest.id(Array("x".utf8)))
-        #expect(!revoked.contains(TokenMarks(), tenant: acme))
+        #expect(!revoked.contains(TokenDigests(), tenant: acme))
     }
 
     @Test(arguments: ["acme", "beta", "acm", "acme2", "other", ""])
     func onlyTheNamedTenantsLoseTheirTokens(tenant: String) {
         let revoked = RevokedTokens([RevokedToken(mark: 7, tenant: "acme"), RevokedToken(mark: 7, tenant: "beta")])
         let isNamed = ["acme", "beta"].contains(tenant)
-        for marks in [TokenMarks(subject: 7), TokenMarks(id: 7)] {
-            #expect(revoked.contains(marks, tenant: Array(tenant.utf8)) == isNamed)
+        for digests in [TokenDigests(subject: 7), TokenDigests(id: 7)] {
+            #expect(revoked.contains(digests, tenant: Array(tenant.utf8)) == isNamed)
         }
     }
 
@@ -32,10 +32,10 @@ import Testing
         let token = Array(signed(#"{"sub":"joe","jti":"\#(String(repeating: "x", count: 200))"}"#).utf8)
         let identity = try verifier.verify(token.span, now: testNow).identity
         #expect(identity.subject == "joe" && identity.id.utf8.count == TokenIdentity.textBytesMax && identity.id.hasSuffix("x…"))
-        #expect(identity.marks.subject == TokenDigest.subject(Array("joe".utf8)) && verifier.keys.contains(mark: identity.marks.key))
+        #expect(identity.digests.subject == TokenDigest.subject(Array("joe".utf8)) && verifier.keys.contains(mark: identity.digests.key))
         let bare = Array(signed("{}").utf8)
         let nobody = try verifier.verify(bare.span, now: testNow).identity
-        #expect(nobody.marks == TokenMarks(key: identity.marks.key) && nobody.subject.isEmpty && nobody.id.isEmpty)
+        #expect(nobody.digests == TokenDigests(key: identity.digests.key) && nobody.subject.isEmpty && nobody.id.isEmpty)
     }
 
     /// The same key has the same digest, however it is written.

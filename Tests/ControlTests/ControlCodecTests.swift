@@ -168,7 +168,7 @@ private let rows: [Row] = [
     Row(name: "move-data-used", sender: .sibling, message: .moveData(endpoint: "my-endpoint", agent: Array(1...16), isUsed: true)),
     Row(
         name: "move-data-token", sender: .sibling,
-        message: .moveData(endpoint: "my-endpoint", agent: Array(1...16), isUsed: false, token: TokenMarks(key: 1, subject: 2, id: 3))),
+        message: .moveData(endpoint: "my-endpoint", agent: Array(1...16), isUsed: false, token: TokenDigests(key: 1, subject: 2, id: 3))),
     Row(name: "agent-left", sender: .sibling, message: .agentLeft(endpoint: "my-endpoint", agent: Array(1...16))),
 ]
 

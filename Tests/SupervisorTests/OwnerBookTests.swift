@@ -195,7 +195,7 @@ private struct Side {
         (ada.invites, bob.invites) = ([11], [22])
         let changed = [UserUpdate.user(ada), .user(bob), .begin, .user(ada), .end].map { table.apply($0) }
         #expect(changed == [[11], [22], [], [], [22]])
-        let found = ["ada", "bob"].map { table.access(of: TokenMarks(subject: TokenDigest.subject(Array($0.utf8)), id: 11)) }
+        let found = ["ada", "bob"].map { table.access(of: TokenDigests(subject: TokenDigest.subject(Array($0.utf8)), id: 11)) }
         #expect(found == [ada, nil])
     }
 }

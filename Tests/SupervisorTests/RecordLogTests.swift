@@ -32,7 +32,7 @@ private final class Host: ReplicaHost {
     private(set) lazy var recovery = RuleRecovery(replica: replica, log: log)
 
     var path: String { "\(folder)/records" }
-    var hasMark: Bool { FileStamp(of: "\(folder)/records.guarded") != nil }
+    var hasMarker: Bool { FileStamp(of: "\(folder)/records.guarded") != nil }
     var stored: RecordFile? { try? RecordFile(reading: FileContents.read(path, bytesMax: RecordFile.bytesMax)) }
     var afterPowerCut: RecordMap? { PowerCut.leaves(of: path).flatMap { try? RecordFile(reading: $0) }?.map }
 
@@ -245,20 +245,20 @@ private struct Guard {
         for one in try Guard.all() {
             let node = try host()
             node.write(one.added)
-            #expect(node.hasMark, "\(one.name)")
+            #expect(node.hasMarker, "\(one.name)")
         }
     }
 
     @Test func theGuardsOfAnOlderFolderGetTheMark() throws {
         let node = try host(with: [.restrict(RecordKey(.tenantSuspension, "1"), [1])])
-        node.settle { node.hasMark }
+        node.settle { node.hasMarker }
     }
 
     @Test func usersLimitsAndRevocationsNeitherSetTheMarkNorProveAnything() throws {
         let (node, lost) = (try host(), try hostThatLostItsRules())
         for change in try Guard.others() { node.write(change) }
         lost.recover(from: node)
-        #expect(!node.hasMark && lost.log.areRulesLost)
+        #expect(!node.hasMarker && lost.log.areRulesLost)
     }
 
     @Test(arguments: [false, true])

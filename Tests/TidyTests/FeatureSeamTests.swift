@@ -25,7 +25,7 @@ import Testing
             "WorkerFleet": ["Worker", "ProxyPort", "ProxyConnection", "UpstreamPort"], "DeviceTokens": ["Authentications"],
             "OrderRequest": ["AdminConnection", "AdminTarget"],
         ],
-        "Worker/Visits": ["VisitReporter": ["ProxyPort"], "VisitMark": ["ProxyConnection", "StreamConnection"]],
+        "Worker/Visits": ["VisitReporter": ["ProxyPort"], "LastVisit": ["ProxyConnection", "StreamConnection"]],
         "Worker/Claims": ["ClaimTable": ["Worker", "ProxyPort"], "OfferHeader": ["UpstreamConnection"]],
     ]
 

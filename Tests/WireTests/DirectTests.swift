@@ -86,7 +86,7 @@ import Testing
             let credential = DirectCredential(
                 expiry: 9, agent: Array(1...16), endpoint: [UInt8](repeating: 1, count: 255), tenant: [UInt8](repeating: 2, count: 63),
                 limit: limit,
-                token: TokenMarks(key: 1, subject: 0, id: .max))
+                token: TokenDigests(key: 1, subject: 0, id: .max))
             let text = text(credential)
             #expect(read(text) == credential && text.count <= DirectCredential.textBytesMax)
             for index in text.indices { #expect(read(Array(text[..<index])) == nil) }

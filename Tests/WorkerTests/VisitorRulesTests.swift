@@ -43,7 +43,7 @@ import Testing
         let revoked = RevokedTokens(TokenDigest.sought(subject: Array(listed.utf8)).map { RevokedToken(mark: $0, tenant: "") })
         #expect(Visitor(subject: "1", email: own, domain: "").isRevoked(revoked, tenant: []))
         #expect(!Visitor(subject: "1", email: "b" + own, domain: "").isRevoked(revoked, tenant: []))
-        #expect(revoked.contains(TokenMarks(subject: TokenDigest.subject(Array(own.utf8))), tenant: []) == (listed == own))
+        #expect(revoked.contains(TokenDigests(subject: TokenDigest.subject(Array(own.utf8))), tenant: []) == (listed == own))
     }
 
     private func keys(_ secrets: String...) throws -> LoginKeys {

@@ -227,7 +227,7 @@ final class RemoteControl {
     func attach(_ updater: Updater) {
         self.updater = updater
         updater.resultChanged = { [unowned self] in reportUpdate() }
-        // The mark may tell of a trial that has failed.
+        // The marker may tell of a trial that has failed.
         reportUpdate()
     }
 

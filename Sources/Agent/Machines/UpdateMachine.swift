@@ -1,5 +1,5 @@
 // Decides which program a device runs: the installed one, or one that an update has stored. Pure; `Updater` performs its actions.
-// Each process has a machine of its own. They share only the state folder and the mark. docs/dev/protocol-updates.md has the rules.
+// Each process has a machine of its own. They share only the state folder and the marker. docs/dev/protocol-updates.md has the rules.
 
 internal import PikoBase
 internal import PikoFleet
@@ -36,10 +36,10 @@ struct UpdateMachine {
         case fetch(UpdateText.Program, sparing: String?)
         case cancelFetch
         case check(digest: String)
-        /// Hand over to this stored program, but only if the mark can be written.
-        case start(digest: String, UpdateMark)
+        /// Hand over to this stored program, but only if the marker can be written.
+        case start(digest: String, UpdateMarker)
         case handBack(reason: String)
-        case write(UpdateMark)
+        case write(UpdateMarker)
         /// Replace `kept`, and then delete all other programs.
         case keep(SignedUpdate, digest: String)
         case deletePrograms
@@ -105,16 +105,16 @@ struct UpdateMachine {
     /// Nil while there is a tunnel.
     private var offlineSince: Instant?
 
-    init(_ build: UpdateBuild, ownDigest: String?, mark: UpdateMark?, _ facts: UpdateFacts, now: Instant) {
+    init(_ build: UpdateBuild, ownDigest: String?, marker: UpdateMarker?, _ facts: UpdateFacts, now: Instant) {
         self.build = build
         self.ownDigest = ownDigest
-        foundMark = mark != nil
-        fallbacks = max(0, (mark?.handovers ?? 0) - (ownDigest == nil ? 0 : 1))
+        foundMark = marker != nil
+        fallbacks = max(0, (marker?.handovers ?? 0) - (ownDigest == nil ? 0 : 1))
         kept = KeptProgram(facts, build)
         isOwnKept = ownDigest == nil ? false : ownDigest == kept.digest
         offlineSince = now
-        guard let mark, let id = mark.order, mark.failure != nil || mark.digest != ownDigest else { return }
-        result = Result(id: id, state: .failed(UpdateFailure(mark.failure ?? "the new program has ended during its trial")))
+        guard let marker, let id = marker.order, marker.failure != nil || marker.digest != ownDigest else { return }
+        result = Result(id: id, state: .failed(UpdateFailure(marker.failure ?? "the new program has ended during its trial")))
     }
 
     var deadline: Instant {
@@ -240,7 +240,7 @@ struct UpdateMachine {
 
     private mutating func beginTrial(_ order: Order, until end: Instant) -> [Action] {
         result = Result(id: order.id, state: .running("on trial"))
-        return leave(to: .trial(order, until: end)) + [.write(mark(for: order))]
+        return leave(to: .trial(order, until: end)) + [.write(marker(for: order))]
     }
 
     private mutating func revert(_ id: String) -> [Action] {
@@ -255,13 +255,13 @@ struct UpdateMachine {
         switch (phase, failure) {
         case (.checking(let digest), nil):
             phase = .handingOver(nil)
-            return [.start(digest: digest, UpdateMark(handovers: fallbacks + 1))]
+            return [.start(digest: digest, UpdateMarker(handovers: fallbacks + 1))]
         case (.checking, let failure?):
             return postponeKept(failure.reason, now)
         case (.fetching(let order, _), nil):
             phase = .handingOver(order)
             result = Result(id: order.id, state: .running("starting"))
-            return [.start(digest: order.program.digest, mark(for: order))]
+            return [.start(digest: order.program.digest, marker(for: order))]
         case (.fetching(let order, _), let failure?):
             conclude(order.id, failure)
             return []
@@ -345,13 +345,13 @@ struct UpdateMachine {
         return [.explain(whyNotKept: reason)]
     }
 
-    /// An order that is under way fails. The mark takes the reason to the installed program, which reports it.
+    /// An order that is under way fails. The marker takes the reason to the installed program, which reports it.
     private mutating func handBack(_ reason: String) -> [Action] {
         var actions: [Action] = []
         switch phase {
         case .fetching(let order, _), .trial(let order, _), .keeping(let order):
             result = Result(id: order.id, state: .failed(UpdateFailure(reason)))
-            actions = [.write(UpdateMark(handovers: fallbacks + 1, order: order.id, failure: reason))]
+            actions = [.write(UpdateMarker(handovers: fallbacks + 1, order: order.id, failure: reason))]
         default:
             break
         }
@@ -364,12 +364,12 @@ struct UpdateMachine {
         return []
     }
 
-    // MARK: The mark
+    // MARK: The marker
 
-    /// The mark while this process serves without an order.
-    private var plainMark: UpdateMark { UpdateMark(handovers: fallbacks + (ownDigest == nil ? 0 : 1)) }
+    /// The marker while this process serves without an order.
+    private var plainMark: UpdateMarker { UpdateMarker(handovers: fallbacks + (ownDigest == nil ? 0 : 1)) }
 
-    private func mark(for order: Order) -> UpdateMark {
-        UpdateMark(handovers: fallbacks + 1, order: order.id, digest: order.program.digest)
+    private func marker(for order: Order) -> UpdateMarker {
+        UpdateMarker(handovers: fallbacks + 1, order: order.id, digest: order.program.digest)
     }
 }

@@ -1,4 +1,4 @@
-// What updates need from outside the agent: root's key file, a service manager, and the runtime folder with the mark.
+// What updates need from outside the agent: root's key file, a service manager, and the runtime folder with the marker.
 
 internal import PikoBase
 internal import PikoConfig
@@ -12,7 +12,7 @@ struct UpdateSurroundings {
     let folder: UpdateFolder
     let build: UpdateBuild
     private let keysPath: String
-    private let markPath: String?
+    private let markerPath: String?
     private let hasWatchdog: Bool
 
     private static let keysBytesMax = 16_384
@@ -31,19 +31,19 @@ struct UpdateSurroundings {
         build = UpdateBuild(installed: installed, architecture: Self.architecture)
         let configuration = invocation.configPath ?? "/etc/piko/"
         keysPath = (configuration.lastIndex(of: "/").map { configuration[...$0] } ?? "") + "update-keys.pem"
-        markPath = ProgramEnvironment.variables["RUNTIME_DIRECTORY"]?.split(separator: ":").first.map { "\($0)/update" }
+        markerPath = ProgramEnvironment.variables["RUNTIME_DIRECTORY"]?.split(separator: ":").first.map { "\($0)/update" }
         hasWatchdog = services.watchdog != nil
     }
 
-    // MARK: The mark
+    // MARK: The marker
 
-    var mark: UpdateMark? {
-        guard let markPath, !FileAccess.isMissing(markPath) else { return nil }
-        return UpdateMark(bytes: (try? FileContents.readFile(markPath, bytesMax: 16_384)) ?? [])
+    var marker: UpdateMarker? {
+        guard let markerPath, !FileAccess.isMissing(markerPath) else { return nil }
+        return UpdateMarker(bytes: (try? FileContents.readFile(markerPath, bytesMax: 16_384)) ?? [])
     }
 
-    func write(_ mark: UpdateMark) throws(SystemError) {
-        if let markPath { try FileContents.replace(markPath, with: mark.bytes, isDurable: false) }
+    func write(_ marker: UpdateMarker) throws(SystemError) {
+        if let markerPath { try FileContents.replace(markerPath, with: marker.bytes, isDurable: false) }
     }
 
     // MARK: Facts
@@ -76,7 +76,7 @@ struct UpdateSurroundings {
     private var obstacleToReturn: String? {
         if System.processIdentifier == 1 { return "the agent is process 1; give the container a new image instead" }
         if !hasWatchdog { return "the agent has no watchdog; run it under systemd with the packaged unit, which sets WatchdogSec=" }
-        guard markPath == nil else { return nil }
+        guard markerPath == nil else { return nil }
         return "the agent has no runtime folder; its unit needs RuntimeDirectory=, which takes effect at systemctl restart piko-agent"
     }
 

@@ -43,7 +43,7 @@ final class Updater {
         self.identity = identity
         self.proxies = proxies
         let facts = surroundings.folder.hasKept ? surroundings.facts(isIdentitySaved: identity.unsaved.isEmpty) : UpdateFacts()
-        machine = UpdateMachine(surroundings.build, ownDigest: own, mark: surroundings.mark, facts, now: context.loop.now)
+        machine = UpdateMachine(surroundings.build, ownDigest: own, marker: surroundings.marker, facts, now: context.loop.now)
         report = machine.report
         result = machine.result
     }
@@ -88,14 +88,14 @@ final class Updater {
             download = nil
         case .check(let digest):
             run { () throws(UpdateFailure) in try folder.checkProgram(digest) }
-        case .start(let digest, let mark):
-            start(digest, mark)
+        case .start(let digest, let marker):
+            start(digest, marker)
         case .handBack(let reason):
             logger.warn(.main, "returning to the installed program") { $0.field("reason", reason) }
             host?.handOver(toStored: nil)
-        case .write(let mark):
-            // The mark from the handover is still there, and is enough for the device to return.
-            try? surroundings.write(mark)
+        case .write(let marker):
+            // The marker from the handover is still there, and is enough for the device to return.
+            try? surroundings.write(marker)
         case .keep(let update, let digest):
             run(logging: "kept the update") { () throws(UpdateFailure) in try folder.keep(update, digest: digest) }
         case .deletePrograms:
@@ -120,9 +120,9 @@ final class Updater {
         }
     }
 
-    private func start(_ digest: String, _ mark: UpdateMark) {
+    private func start(_ digest: String, _ marker: UpdateMarker) {
         do {
-            try surroundings.write(mark)
+            try surroundings.write(marker)
         } catch {
             return send(.handoverFailed("cannot write to the runtime folder: \(error)"))
         }

@@ -139,8 +139,8 @@ public struct FleetKeys: Sendable {
             token.subject = DeviceProof.name(prefix: prefix, publicKey: proof.publicKey)
         }
         for name in [subject, Array(token.subject.utf8)] {
-            let marks = TokenMarks(subject: TokenDigest.subject(name), id: TokenDigest.id(id))
-            if revoked.contains(marks, tenant: Array(tenant.utf8.prefix { $0 != UInt8(ascii: "/") })) { throw .revoked }
+            let digests = TokenDigests(subject: TokenDigest.subject(name), id: TokenDigest.id(id))
+            if revoked.contains(digests, tenant: Array(tenant.utf8.prefix { $0 != UInt8(ascii: "/") })) { throw .revoked }
         }
         var newGrant = token
         newGrant.keyThumbprint = thumbprint

@@ -15,7 +15,7 @@ public struct NonceOrigin: Equatable, Sendable {
 }
 
 /// What a ledger needs to know of a proof.
-public struct ProofMark: Equatable, Sendable {
+public struct ProofSummary: Equatable, Sendable {
     public var digest: UInt64
     /// The time of the nonce's origin.
     public var time: Instant
@@ -48,10 +48,10 @@ public struct ProofLedger: Sendable {
     public init(now: Instant) { (new, old) = (([], now), ([], now)) }
 
     /// Returns true only the first time.
-    public mutating func spend(_ mark: ProofMark, now: Instant) -> Bool {
+    public mutating func spend(_ summary: ProofSummary, now: Instant) -> Bool {
         if new.proofs.count >= Self.proofsMax { (new, old) = (([], now), new) }
         // A time in the future is from before the machine's last boot.
-        guard mark.time > old.since, mark.time <= now, !old.proofs.contains(mark.digest) else { return false }
-        return new.proofs.insert(mark.digest).inserted
+        guard summary.time > old.since, summary.time <= now, !old.proofs.contains(summary.digest) else { return false }
+        return new.proofs.insert(summary.digest).inserted
     }
 }

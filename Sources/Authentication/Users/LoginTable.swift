@@ -45,7 +45,7 @@ public struct LoginTable: Sendable {
         let holder = found[0]
         guard holder.access.standing == .active else { return nil }
         let hasValidInvite = holder.access.lastingInvites.contains { invite, expiry in
-            now < expiry && !revoked.contains(TokenMarks(subject: holder.subject, id: invite), tenant: [])
+            now < expiry && !revoked.contains(TokenDigests(subject: holder.subject, id: invite), tenant: [])
         }
         guard hasValidInvite else { return nil }
         let reaches = tenantID.map { holder.access.tenantReach.permits(endpoint, ofTenant: $0) } ?? holder.endpoints?.permits(endpoint)

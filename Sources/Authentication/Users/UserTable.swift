@@ -58,7 +58,7 @@ public struct UserTable: Sendable {
     public func access(ofUser id: UInt64) -> UserAccess? { users[id]?.access }
 
     /// The user of a token that belongs to no tenant.
-    public func access(of token: TokenMarks) -> UserAccess? {
+    public func access(of token: TokenDigests) -> UserAccess? {
         guard let found = byInvite[token.id]?.compactMap({ users[$0] }).filter({ $0.subject == token.subject }) else { return nil }
         return (found.first { $0.access.standing != .blocked } ?? found.first)?.access
     }
@@ -73,7 +73,7 @@ public struct UserTable: Sendable {
     public func complete(_ permission: inout TokenPermission, as role: InviteKey, needsRecord: Bool, _ policy: TokenPolicy)
         throws(AuthenticationError)
     {
-        guard let user = access(of: permission.identity.marks) else {
+        guard let user = access(of: permission.identity.digests) else {
             if needsRecord { throw .invalid(.noUser) }
             if role == .agent, admitsOnlyUsers { throw .unknownTenant }
             if holdsOldInvites, Self.looksLikeInvite(permission) { throw .invalid(.noUser) }

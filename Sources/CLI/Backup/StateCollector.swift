@@ -60,7 +60,7 @@ struct StateCollector {
 
     /// Whether a path means nothing, or something wrong, on another machine.
     private static func isLocal(_ path: String) -> Bool {
-        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member, NodeFiles.ruleMark].contains(path)
+        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member, NodeFiles.ruleMarker].contains(path)
             || [NodeFiles.events, NodeFiles.visits].contains(path)
             || [".new", ".lock"].contains { path.hasSuffix($0) }
             || path.hasPrefix("acme/") && path.hasSuffix("/locks")

@@ -85,7 +85,7 @@ package final class StateFolder {
     /// Set while a look at the folder, or a write of the records, has hung for several seconds. A stalled disk may still answer looks
     /// from memory. A slow sync of another file doesn't count.
     package var stall: String? {
-        let paths = [path(), "\(path())/\(RecordFile.name)", "\(path())/\(NodeFiles.ruleMark)"]
+        let paths = [path(), "\(path())/\(RecordFile.name)", "\(path())/\(NodeFiles.ruleMarker)"]
         let isHung = disk.stalled.values.contains { paths.contains($0.path) }
         return isHung && !path().isEmpty ? "\(path()) does not respond; check its disk or mount" : nil
     }

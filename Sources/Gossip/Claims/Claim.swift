@@ -8,7 +8,7 @@ public struct Claim: Equatable, Sendable {
     public var name: ClaimName
     /// The owner's whole name: `ENDPOINT` or `TENANT/ENDPOINT`.
     public var endpoint: ExactName
-    /// The token subject whose limit the claim counts against. In a tenant's claim, the upper half is the `tenantMark`.
+    /// The token subject whose limit the claim counts against. In a tenant's claim, the upper half is the `tenantTag`.
     public var holder: UInt64
     /// Grows when a released name is granted again.
     public var round: UInt32
@@ -43,7 +43,7 @@ public struct Claim: Equatable, Sendable {
     }
 
     /// Tells apart the tenants that have had one name. In some stored claims it is random.
-    public var tenantMark: UInt32 {
+    public var tenantTag: UInt32 {
         get { UInt32(holder >> 32) }
         set { holder = UInt64(newValue) << 32 | holder & Self.subjectMask }
     }

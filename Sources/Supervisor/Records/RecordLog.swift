@@ -14,7 +14,7 @@ final class RecordLog {
     private struct Saved: Sendable {
         /// Of the file that is on disk.
         let size: Int
-        /// Nil if no mark was due.
+        /// Nil if no marker was due.
         var marking: Result<Void, SystemError>?
     }
 
@@ -32,8 +32,8 @@ final class RecordLog {
     private var syncedSize = 0
     /// The bytes behind `size` that a crash has left. The next append removes them.
     private var tornBytes = 0
-    private var mark = RuleMark() {
-        didSet { if mark.areRulesLost != oldValue.areRulesLost { lossChanged() } }
+    private var ruleMarker = RuleMarker() {
+        didSet { if ruleMarker.areRulesLost != oldValue.areRulesLost { lossChanged() } }
     }
     /// Whether this run has had a record with a guard.
     private var hasGuards = false
@@ -55,7 +55,7 @@ final class RecordLog {
     private var tail: [UInt8]?
     private var waiting: [Completion] = []
     private var nextRewrite = Instant(nanoseconds: 0)
-    private var nextMark = Instant(nanoseconds: 0)
+    private var nextMarker = Instant(nanoseconds: 0)
     /// The file is new and its name is not durable yet, or one damaged byte would cost many records.
     private var wantsRewrite = false
     private var lastFailure = Instant(nanoseconds: 0)
@@ -67,7 +67,7 @@ final class RecordLog {
     private static let unreadableSuffix = StateFolder.lossMark + "unreadable"
     private static let slackBytes = 1 << 20
     private static let frameRecordsMax = 256
-    private static let markRetryTime = Duration.seconds(4)
+    private static let markerRetryTime = Duration.seconds(4)
     /// How long a refused write stays a problem if no other write follows.
     private static let failureMemory = Duration.seconds(60)
 
@@ -79,9 +79,9 @@ final class RecordLog {
     }
 
     var path: String { "\(directory)/\(RecordFile.name)" }
-    var markPath: String { "\(directory)/\(NodeFiles.ruleMark)" }
+    var markerPath: String { "\(directory)/\(NodeFiles.ruleMarker)" }
     /// The records have had access rules, and the memory may lack some.
-    var areRulesLost: Bool { mark.areRulesLost }
+    var areRulesLost: Bool { ruleMarker.areRulesLost }
 
     /// Merges a file that has appeared or changed. It waits for the disk, so call it only at the start and around an append.
     func refresh() {
@@ -114,7 +114,7 @@ final class RecordLog {
     }
 
     func peerSuppliedRules() {
-        mark.peerSuppliedRules()
+        ruleMarker.peerSuppliedRules()
         refresh()
     }
 
@@ -174,8 +174,8 @@ final class RecordLog {
     /// `copyFailure`: why no copy of a damaged file could be kept.
     private func take(_ survey: RecordSurvey, copyFailure: String?) {
         isPollOutdated = true
-        if exchange(&directory, with: survey.directory) != survey.directory { mark.folderChanged() }
-        mark.observe(survey.mark, beside: survey.copy)
+        if exchange(&directory, with: survey.directory) != survey.directory { ruleMarker.folderChanged() }
+        ruleMarker.observe(survey.ruleMarker, beside: survey.copy)
         if areRulesLost || survey.copy == .incomplete && replica.map.isEmpty { wasIncomplete = true }
         if survey.copy != .unchanged { forgetFile() }
         switch survey.finding {
@@ -268,7 +268,7 @@ final class RecordLog {
         if !hasGuards { hasGuards = records.contains(where: \.holdsGuard) }
     }
 
-    private var needsMark: Bool { mark.needsWrite(hasRules: hasGuards) }
+    private var needsMarker: Bool { ruleMarker.needsWrite(hasRules: hasGuards) }
 
     private func advance() {
         guard writes.isIdle else { return }
@@ -277,8 +277,8 @@ final class RecordLog {
         let isWasteful = size > 2 * replica.map.bytes + Self.slackBytes && !isStopped
         if isBehind || wantsRewrite || isWasteful, nextRewrite <= folder.loop.now { return rewrite() }
         if isBehind { return answerWaiting(failure ?? "\(path) is not up to date") }
-        let isMarkDue = needsMark && (!waiting.isEmpty || nextMark <= folder.loop.now)
-        guard let file, syncedSize < size || isMarkDue else { return answerWaiting(nil) }
+        let isMarkerDue = needsMarker && (!waiting.isEmpty || nextMarker <= folder.loop.now)
+        guard let file, syncedSize < size || isMarkerDue else { return answerWaiting(nil) }
         let header = RecordFile.header(marker: marker, confirmed: size, clock: replica.map.clock)
         start { [size] () throws(SystemError) in
             try file.sync()
@@ -300,13 +300,13 @@ final class RecordLog {
 
     /// `work` returns the size of the file that is on disk.
     private func start(_ work: @escaping @Sendable () throws(SystemError) -> Int) {
-        let duePath = needsMark ? markPath : nil
+        let duePath = needsMarker ? markerPath : nil
         let served = exchange(&waiting, with: [])
         isPollOutdated = true
         writes.begin(from: path) { progress -> Result<Saved, SystemError> in
             Result { () throws(SystemError) in
                 var saved = Saved(size: try work())
-                // The mark follows the records, so that a power cut never leaves it alone.
+                // The marker follows the records, so that a power cut never leaves it alone.
                 guard let duePath else { return saved }
                 progress.reach(duePath)
                 saved.marking = Result { () throws(SystemError) in try FileContents.replace(duePath, with: []) }
@@ -342,13 +342,13 @@ final class RecordLog {
         refresh()
     }
 
-    /// Returns why the disk lacks the mark.
+    /// Returns why the disk lacks the marker.
     private func markingEnded(_ result: Result<Void, SystemError>) -> String? {
         guard case .failure(let error) = result else {
-            mark.written()
+            ruleMarker.written()
             return nil
         }
-        nextMark = folder.loop.now + Self.markRetryTime
+        nextMarker = folder.loop.now + Self.markerRetryTime
         fail(error.description)
         return failure
     }

@@ -1,4 +1,4 @@
-// One look at the file of records and its mark. It changes neither, so it can run on a thread while the loop appends.
+// One look at the file of records and its marker. It changes neither, so it can run on a thread while the loop appends.
 
 import PikoNodeState
 import PikoReactor
@@ -28,16 +28,16 @@ struct RecordSurvey: Sendable {
 
     let directory: String
     let finding: Finding
-    let mark: RuleMark.Presence
+    let ruleMarker: RuleMarker.Presence
 
     init(of directory: String, expecting expected: Expectation? = nil) {
         self.directory = directory
-        // The mark comes first: a volume that goes away meanwhile must not look like a removed mark beside unchanged records.
-        mark = Self.presence(in: directory)
+        // The marker comes first: a volume that goes away meanwhile must not look like a removed mark beside unchanged records.
+        ruleMarker = Self.presence(in: directory)
         finding = expected?.holds(in: directory) == true ? .unchanged : Self.read(in: directory)
     }
 
-    var copy: RuleMark.Copy {
+    var copy: RuleMarker.Copy {
         switch finding {
         case .unchanged: .unchanged
         case .missing: .missing
@@ -51,9 +51,9 @@ struct RecordSurvey: Sendable {
         return bytes
     }
 
-    private static func presence(in directory: String) -> RuleMark.Presence {
+    private static func presence(in directory: String) -> RuleMarker.Presence {
         if directory.isEmpty { return .absent }
-        let path = "\(directory)/\(NodeFiles.ruleMark)"
+        let path = "\(directory)/\(NodeFiles.ruleMarker)"
         if FileStamp(of: path) != nil { return .present }
         do throws(SystemError) {
             _ = try FileContents.open(path)

@@ -27,7 +27,7 @@ final class RuleRecovery {
 
     func askPeers() {
         guard log.areRulesLost else { return rewritten.removeAll() }
-        // A removed guard counts too, because its mark stays.
+        // A removed guard counts too, because its marker stays.
         let rules = replica.map.all.filter { $0.mayHaveGuarded && !rewritten.contains($0.key) }
         if rules.isEmpty { return }
         for peer in replica.peers where replica.hasEverything(of: peer) {

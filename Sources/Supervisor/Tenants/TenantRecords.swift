@@ -101,7 +101,7 @@ struct TenantRecords {
     /// The IDs with a field that several nodes have written at once.
     private(set) var contested: Set<String> = []
     /// What the claims of removed tenants carry, by their names.
-    private(set) var endedMarks: [String: Set<UInt32>] = [:]
+    private(set) var endedTags: [String: Set<UInt32>] = [:]
     private var byName: [String: Set<String>] = [:]
     private var fieldKeys: [String: Set<RecordKey>] = [:]
     /// The IDs whose base differs from their fields, or that have ended and left records.
@@ -127,7 +127,7 @@ struct TenantRecords {
     /// The IDs of the others.
     func losers(named name: String) -> [String] { byName[name, default: []].count > 1 ? named(name).dropFirst().map(\.id) : [] }
 
-    func hasEnded(_ name: String) -> Bool { endedMarks[name] != nil }
+    func hasEnded(_ name: String) -> Bool { endedTags[name] != nil }
 
     func config(named name: String) -> TenantConfig? { named(name).first.flatMap { try? entries[$0.id]?.config.get() } }
 
@@ -150,7 +150,7 @@ struct TenantRecords {
         untidy.remove(id)
         let record = map[RecordKey(.tenant, id)]
         if let name = record?.ending {
-            endedMarks[String(decoding: name, as: UTF8.self), default: []].insert(TenantClaimTags.mark(of: id))
+            endedTags[String(decoding: name, as: UTF8.self), default: []].insert(TenantClaimTags.tag(of: id))
             if leftovers(of: id, map).isEmpty { fieldKeys[id] = nil } else { untidy.insert(id) }
         }
         guard let json = record?.value.flatMap(JSONValue.init(document:)) else { return }

@@ -130,8 +130,8 @@ struct RevocationList {
 extension RevokedToken {
     fileprivate static func all(for revocation: Revocation) -> [RevokedToken] {
         let value = Array(revocation.value.utf8)
-        let marks = revocation.part == .id ? [TokenDigest.id(value)] : TokenDigest.sought(subject: value)
-        return marks.map { RevokedToken(mark: $0, tenant: revocation.tenant) }
+        let digests = revocation.part == .id ? [TokenDigest.id(value)] : TokenDigest.sought(subject: value)
+        return digests.map { RevokedToken(mark: $0, tenant: revocation.tenant) }
     }
 }
 

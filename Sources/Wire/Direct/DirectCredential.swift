@@ -45,10 +45,10 @@ public struct DirectCredential: Equatable, Sendable {
     /// When the agent's token ends, and what was let in by it; nil: never.
     public var limit: UInt64?
     /// What is known of that token.
-    public var token: TokenMarks
+    public var token: TokenDigests
 
     public init(
-        expiry: UInt64, agent: [UInt8], endpoint: [UInt8], tenant: [UInt8] = [], limit: UInt64? = nil, token: TokenMarks = TokenMarks()
+        expiry: UInt64, agent: [UInt8], endpoint: [UInt8], tenant: [UInt8] = [], limit: UInt64? = nil, token: TokenDigests = TokenDigests()
     ) {
         precondition(agent.count == Self.agentBytes && endpoint.count <= Self.nameBytesMax && tenant.count <= Self.nameBytesMax)
         self.expiry = expiry
@@ -112,7 +112,7 @@ public struct DirectCredential: Equatable, Sendable {
         else { return nil }
         guard position + 8 * Self.numbers(of: all[start]) == signed else { return nil }
         let numbers = (0..<Self.numbers(of: all[start])).map { Self.number(all, at: position + 8 * $0) }
-        let token = numbers.count > 1 ? TokenMarks(key: numbers[1], subject: numbers[2], id: numbers[3]) : TokenMarks()
+        let token = numbers.count > 1 ? TokenDigests(key: numbers[1], subject: numbers[2], id: numbers[3]) : TokenDigests()
         let limit = numbers.first.flatMap { numbers.count > 1 && $0 == .max ? nil : $0 }
         self.init(expiry: expiry, agent: agent, endpoint: endpoint, tenant: tenant, limit: limit, token: token)
     }

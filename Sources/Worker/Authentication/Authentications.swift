@@ -135,24 +135,24 @@ final class Authentications {
     // MARK: Tokens of those who are here
 
     /// Whether an agent with such a token may still be here. `tenant`: whose it is; empty: nobody's.
-    func accepts(_ token: TokenMarks, ofAgentOf tenant: [UInt8]) -> Bool {
+    func accepts(_ token: TokenDigests, ofAgentOf tenant: [UInt8]) -> Bool {
         (token.key == 0 || hasKey(token.key, of: tenant)) && !revoked.contains(token, tenant: tenant)
             && (!tenant.isEmpty || userPermits(token, at: upstream) { _ in true })
     }
 
     /// Whether the token's user is active and passes the test. True for a token that needs no user.
-    func userPermits(_ token: TokenMarks, at port: PortAuthentication, _ test: (UserAccess) -> Bool) -> Bool {
+    func userPermits(_ token: TokenDigests, at port: PortAuthentication, _ test: (UserAccess) -> Bool) -> Bool {
         users.access(of: token).map { $0.standing == .active && test($0) } ?? !port.isInviteKey(token.key)
     }
 
-    func mayServe(_ endpoint: Endpoint, _ token: TokenMarks) -> Bool {
+    func mayServe(_ endpoint: Endpoint, _ token: TokenDigests) -> Bool {
         !endpoint.tenant.isEmpty || userPermits(token, at: upstream) { !$0.withheld.contains(endpoint.name) }
     }
 
     /// Why the tunnel's token no longer permits it, or nil.
     func objection(to tunnel: Tunnel) -> TunnelEnd? {
-        if revoked.contains(tunnel.token.marks, tenant: tunnel.endpoint.tenant) { return .revoked }
-        return mayServe(tunnel.endpoint, tunnel.token.marks) ? nil : .disconnected
+        if revoked.contains(tunnel.token.digests, tenant: tunnel.endpoint.tenant) { return .revoked }
+        return mayServe(tunnel.endpoint, tunnel.token.digests) ? nil : .disconnected
     }
 
     /// Whether the key that an agent's token was signed with is still there.
@@ -170,11 +170,11 @@ final class Authentications {
     /// Whether the tunnel's token lacks a claim that its port now demands. The tokens of other keys have their own rules.
     func lacksClaim(_ tunnel: Tunnel) -> Bool {
         guard let port = upstream(of: tunnel.endpoint.tenant), !tunnel.token.terms.meets(port.demands) else { return false }
-        return port.hasKey(tunnel.token.marks.key) || port.isInviteKey(tunnel.token.marks.key)
+        return port.hasKey(tunnel.token.digests.key) || port.isInviteKey(tunnel.token.digests.key)
     }
 
     /// Whether the tunnel's agent is an enrolled device.
-    func isDevice(_ tunnel: Tunnel) -> Bool { devices.hasKey(tunnel.token.marks.key, of: tunnel.endpoint.tenant) }
+    func isDevice(_ tunnel: Tunnel) -> Bool { devices.hasKey(tunnel.token.digests.key, of: tunnel.endpoint.tenant) }
 
     /// Whom requests without a valid token are counted for.
     func subject(of address: IPAddress) -> QuotaSubject { TokenSubject(key: subjectKey).strangers(address) }
@@ -183,7 +183,7 @@ final class Authentications {
     func subject(ofRule name: [UInt8]) -> QuotaSubject { TokenSubject(key: subjectKey).named(name, issuer: nil, tenant: [], port: .max) }
 
     func refuseRevoked(_ permission: TokenPermission) throws(AuthenticationError) {
-        if revoked.contains(permission.identity.marks, tenant: permission.tenant) { throw .invalid(.revoked) }
+        if revoked.contains(permission.identity.digests, tenant: permission.tenant) { throw .invalid(.revoked) }
     }
 
     // MARK: Refusals

@@ -54,7 +54,7 @@ final class Disconnector {
         recheckLogins()
         _ = endClients(Self.revoked) { connection in
             let request = connection.request
-            return request.permission.map { revoked.contains($0.identity.marks, tenant: $0.tenant) } ?? false
+            return request.permission.map { revoked.contains($0.identity.digests, tenant: $0.tenant) } ?? false
                 || request.visit?.visitor?.isRevoked(revoked, tenant: request.target.endpoint?.tenant ?? []) == true
         }
         _ = endAgents(.revoked) { endpoint, _, token in revoked.contains(token, tenant: endpoint.tenant) }
@@ -64,10 +64,11 @@ final class Disconnector {
     func recheck(invites: Set<UInt64>) {
         if invites.isEmpty { return }
         _ = endClients(Self.withdrawn) { connection in
-            guard let permission = connection.request.permission, permission.tenant.isEmpty, invites.contains(permission.identity.marks.id),
+            guard let permission = connection.request.permission, permission.tenant.isEmpty,
+                invites.contains(permission.identity.digests.id),
                 let endpoint = connection.request.target.endpoint
             else { return false }
-            return !authentications.userPermits(permission.identity.marks, at: authentications.proxy) { user in
+            return !authentications.userPermits(permission.identity.digests, at: authentications.proxy) { user in
                 guard let tenant = connection.request.target.tenant else { return user.reachable?.permits(endpoint.bytes) == true }
                 return user.tenantReach.permits(endpoint.ownBytes, ofTenant: tenant.ownerID)
             }
@@ -123,8 +124,8 @@ final class Disconnector {
 
     /// Asks agents whose token was signed with a removed key to come back with another one. Those that don't are disconnected a little later.
     func keysChanged() {
-        for tunnel in Array(tunnels.open) where tunnel.token.marks.key != 0 {
-            tunnel.keyIsKnown(authentications.hasKey(tunnel.token.marks.key, of: tunnel.endpoint.tenant))
+        for tunnel in Array(tunnels.open) where tunnel.token.digests.key != 0 {
+            tunnel.keyIsKnown(authentications.hasKey(tunnel.token.digests.key, of: tunnel.endpoint.tenant))
         }
         for endpoint in routes.endpointsWithData {
             endDataConnections(of: endpoint) { _, token in token.key != 0 && !authentications.hasKey(token.key, of: endpoint.tenant) }
@@ -137,7 +138,7 @@ final class Disconnector {
             (order.tenant.isEmpty || order.tenant.utf8.elementsEqual(endpoint.tenant))
                 && (order.endpoint == 0 || order.endpoint == TokenDigest.endpoint(endpoint.ownBytes))
         }
-        func isMeant(_ token: TokenMarks) -> Bool {
+        func isMeant(_ token: TokenDigests) -> Bool {
             if order.needsCredential, token.isEmpty { return false }
             return (order.subject == 0 || order.subject == token.subject) && (order.id == 0 || order.id == token.id)
         }
@@ -146,9 +147,9 @@ final class Disconnector {
         if order.agent.isEmpty {
             count.clients = endClients(Self.disconnected) { connection in
                 let request = connection.request
-                let visitor = request.origin.needsAdmission ? request.visit?.visitor?.marks ?? [] : []
+                let visitor = request.origin.needsAdmission ? request.visit?.visitor?.digests ?? [] : []
                 return request.target.endpoint.map(isMeant) ?? false
-                    && (isMeant(request.identity?.marks ?? TokenMarks()) || visitor.contains(where: isMeant))
+                    && (isMeant(request.identity?.digests ?? TokenDigests()) || visitor.contains(where: isMeant))
             }
         }
         count.agents = endAgents(.disconnected) { endpoint, agent, token in
@@ -169,9 +170,9 @@ final class Disconnector {
     }
 
     /// Ends agents: their sessions, their data connections, and what these carry. Returns the number of sessions.
-    private func endAgents(_ end: TunnelEnd, where isMeant: (Endpoint, _ agent: UInt64, TokenMarks) -> Bool) -> Int {
+    private func endAgents(_ end: TunnelEnd, where isMeant: (Endpoint, _ agent: UInt64, TokenDigests) -> Bool) -> Int {
         var count = 0
-        for tunnel in Array(tunnels.open) where isMeant(tunnel.endpoint, tunnel.number, tunnel.token.marks) {
+        for tunnel in Array(tunnels.open) where isMeant(tunnel.endpoint, tunnel.number, tunnel.token.digests) {
             count += 1
             tunnel.close(for: end)
         }
@@ -184,7 +185,7 @@ final class Disconnector {
     }
 
     /// Closes data connections that wait, and takes no more of their agents.
-    private func endDataConnections(of endpoint: Endpoint, where isMeant: (_ agent: UInt64, TokenMarks) -> Bool) {
+    private func endDataConnections(of endpoint: Endpoint, where isMeant: (_ agent: UInt64, TokenDigests) -> Bool) {
         let agents = endpoint.data?.agents.filter { isMeant(DataUpstream.number(of: $0.id), $0.token) } ?? []
         for agent in agents { data.agentLeft(endpoint.name, agent.id, tellsSiblings: false) }
     }

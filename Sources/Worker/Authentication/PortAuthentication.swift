@@ -80,7 +80,7 @@ final class PortAuthentication {
 
     /// Checks the tokens with these `jti` digests again when they next come; nil: all tokens.
     func forget(_ invites: Set<UInt64>?) {
-        known = known.filter { invites?.contains($0.value.identity.marks.id) == false }
+        known = known.filter { invites?.contains($0.value.identity.digests.id) == false }
         foreign = []
     }
 
@@ -157,7 +157,7 @@ final class PortAuthentication {
         let hash = [UInt8](copying: token).hashValue
         if foreign.contains(hash) { return nil }
         do throws(AuthenticationError) {
-            let marks = try permission(token, now: now).identity.marks
+            let marks = try permission(token, now: now).identity.digests
             return users?.access(of: marks) == nil ? .other : .user
         } catch .suspended, .invalid(.blockedUser), .invalid(.noUser), .invalid(.revoked) {
             return .user
@@ -240,7 +240,7 @@ extension PortAuthentication {
         guard let invite = try? all.proxy.permission(head, bytes, now: SystemClock.unixSeconds), invite.isInvite else {
             throw refusal(error, all)
         }
-        if all.revoked.contains(invite.identity.marks, tenant: []) { throw refusal(error, all) }
+        if all.revoked.contains(invite.identity.digests, tenant: []) { throw refusal(error, all) }
         // An unknown tenant gives the same answer. "Not permitted" would reveal that this one exists.
         guard invite.tenantReach.permits(target.endpoint?.ownBytes, ofTenant: target.tenant.ownerID) else {
             throw refusal(.invalid(.noReach), all)

@@ -19,7 +19,7 @@ final class Tenant {
     /// A hash of its agents' keys.
     private let keyMark: Int
     let fleetScope: String
-    let mark: OwnerMark
+    let mark: OwnerTag
     /// What stands before the names of its endpoints: its name and a slash.
     let prefix: [UInt8]
     /// The tokens of its agents.
@@ -47,7 +47,7 @@ final class Tenant {
     init(_ config: TenantConfig, subjectKey: [UInt8]) {
         (id, ownerID, fleetScope) = (config.id, config.ownerID, config.fleetScope)
         source = config.source
-        mark = OwnerMark(tenantScope: config.fleetScope)
+        mark = OwnerTag(tenantScope: config.fleetScope)
         keyMark = config.auth.mainKeys.hashValue
         prefix = Array(config.id.utf8) + [UInt8(ascii: "/")]
         upstream = PortAuthentication(.upstream, tenant: config.id, config.auth, subjectKey: subjectKey)

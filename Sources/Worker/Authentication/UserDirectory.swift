@@ -31,7 +31,7 @@ final class UserDirectory {
         return endpoint.user.quotas
     }
 
-    func mark(of endpoint: Endpoint) -> OwnerMark? {
+    func mark(of endpoint: Endpoint) -> OwnerTag? {
         refresh(endpoint)
         return endpoint.user.mark
     }
@@ -39,7 +39,7 @@ final class UserDirectory {
     private func refresh(_ endpoint: Endpoint) {
         guard endpoint.user.version != version else { return }
         let name = OwnerName.firstWord(of: endpoint.name) ?? ""
-        endpoint.user = (version, visitorQuotas[name], holders[name].map { OwnerMark(user: $0) })
+        endpoint.user = (version, visitorQuotas[name], holders[name].map { OwnerTag(user: $0) })
     }
 
     /// Returns the invites whose permissions may have changed.
@@ -75,7 +75,7 @@ final class UserDirectory {
         return OwnerName.isCovered(word, by: closedToFleets)
     }
 
-    func access(of token: TokenMarks) -> UserAccess? { table.access(of: token) }
+    func access(of token: TokenDigests) -> UserAccess? { table.access(of: token) }
 
     /// Gives a verified token the permissions of its user.
     func complete(_ permission: inout TokenPermission, as role: InviteKey, needsRecord: Bool, _ policy: TokenPolicy)
@@ -84,7 +84,7 @@ final class UserDirectory {
         do throws(AuthenticationError) {
             try table.complete(&permission, as: role, needsRecord: needsRecord, policy)
         } catch {
-            throw revoked.contains(permission.identity.marks, tenant: []) ? .invalid(.revoked) : error
+            throw revoked.contains(permission.identity.digests, tenant: []) ? .invalid(.revoked) : error
         }
     }
 }

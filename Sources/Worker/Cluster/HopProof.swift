@@ -25,7 +25,7 @@ struct HopProof {
 
     /// The field lines for a request to another node. `endpoint` is the whole name, the tenant's before it.
     func fields(
-        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8], tenant: [UInt8], owner: OwnerMark? = nil,
+        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8], tenant: [UInt8], owner: OwnerTag? = nil,
         routed: RoutedRequest? = nil, now: UInt64
     ) -> [UInt8] {
         guard let key = keys.first else { return Self.bareFields + Self.tenantField(tenant) }

@@ -62,7 +62,7 @@ final class PeerNode {
     fileprivate init(_ id: String, _ status: NodeStatus, _ address: SocketAddress?, pool: UpstreamPool, loop: Loop) {
         freeLinkQueue = FreeLinkQueue(loop)
         self.id = id
-        mark = NodeMark.of(id)
+        mark = NodeHash.of(id)
         self.status = status
         self.address = address
         self.pool = pool

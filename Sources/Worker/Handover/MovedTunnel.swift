@@ -23,11 +23,11 @@ enum MovedTunnel {
         writer.write(Array(tunnel.origin.program.utf8).span)
         let token = tunnel.token
         let offer = tunnel.offer.flatMap { $0.isTracked ? $0 : nil }
-        let writesToken = !token.marks.isEmpty || offer != nil
+        let writesToken = !token.digests.isEmpty || offer != nil
         if let expiry = tunnel.expiry ?? (tunnel.quotas.isEmpty && !writesToken ? nil : .max) { writer.write(expiry) }
         for quota in tunnel.quotas { writer.write(quota) }
         if writesToken {
-            for number in [tokenMark, token.marks.key, token.marks.subject, token.marks.id] { writer.write(number) }
+            for number in [tokenMark, token.digests.key, token.digests.subject, token.digests.id] { writer.write(number) }
             for text in [token.subject, token.id] { writer.write(Array(text.utf8).span) }
         }
         if let offer { writer.write(Array(offer.text.utf8).span) }
@@ -55,7 +55,7 @@ enum MovedTunnel {
         while !reader.isAtEnd(bytes) {
             let key = try reader.number(bytes)
             if key == tokenMark {
-                terms.token.marks = TokenMarks(
+                terms.token.digests = TokenDigests(
                     key: try reader.number(bytes), subject: try reader.number(bytes), id: try reader.number(bytes))
                 terms.token.subject = try text(bytes, &reader)
                 terms.token.id = try text(bytes, &reader)

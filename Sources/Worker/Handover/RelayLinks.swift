@@ -12,7 +12,7 @@ import PikoTransport
 /// The client of a relayed request.
 struct RelayedClient {
     let peer: PeerAddress
-    /// A `RelayMark`.
+    /// A `MoveCount`.
     let moves: UInt8
 
     /// Where the introduction has the client's address as text, which saves the sibling from formatting it for each request.
@@ -27,7 +27,7 @@ struct RelayedClient {
 
 extension RelayedClient {
     init?(_ introduction: Span<UInt8>) {
-        guard introduction.count >= Self.hostOffset, RelayMark.isRelayed(introduction[0]),
+        guard introduction.count >= Self.hostOffset, MoveCount.isRelayed(introduction[0]),
             let peer = PeerAddress(encoded: introduction.extracting(1..<Self.hostOffset))
         else { return nil }
         self.init(peer: peer, moves: introduction[0])

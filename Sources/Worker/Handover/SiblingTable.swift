@@ -15,7 +15,7 @@ protocol SiblingReceiver: AnyObject {
     /// A channel of a link, with a relayed request.
     func serve(_ channel: LinkChannel, _ arrival: Arrival)
     /// A data connection.
-    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenMarks)
+    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests)
     /// Whether a data connection of the endpoint is taken.
     func hasRoom(for endpoint: String) -> Bool
     /// An agent's session.
@@ -175,7 +175,7 @@ final class SiblingTable {
 
     /// Gives the sibling an idle data connection, which is closed when it can't be sent.
     func moveData(
-        _ descriptor: consuming OwnedDescriptor, to sibling: UInt32, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenMarks
+        _ descriptor: consuming OwnedDescriptor, to sibling: UInt32, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests
     ) {
         guard let link = links[sibling] else { return }
         encode(.moveData(endpoint: endpoint, agent: agent, isUsed: isUsed, token: token), for: link)
@@ -340,7 +340,7 @@ private final class SiblingLink: MessageDelegate {
     }
 
     private func takeData(
-        _ endpoint: String, _ agent: [UInt8], _ isUsed: Bool, _ token: TokenMarks, _ descriptors: inout DescriptorList
+        _ endpoint: String, _ agent: [UInt8], _ isUsed: Bool, _ token: TokenDigests, _ descriptors: inout DescriptorList
     ) {
         guard let descriptor = descriptors.take(.streamSocket) else {
             table.telemetry.controlMessageRefused()

@@ -44,7 +44,7 @@ struct EndpointResolver {
     }
 
     /// Nil unless a tenant or a user has the endpoint.
-    func owner(_ port: ProxyPort) -> OwnerMark? { tenant?.mark ?? endpoint.flatMap { port.authentications.users.mark(of: $0) } }
+    func owner(_ port: ProxyPort) -> OwnerTag? { tenant?.mark ?? endpoint.flatMap { port.authentications.users.mark(of: $0) } }
 
     /// Tells a sibling or node the endpoint's real name. Empty if the request has it.
     var nameField: [UInt8] {

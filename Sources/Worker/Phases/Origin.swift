@@ -9,19 +9,19 @@ import PikoWire
 struct Origin {
     /// The connection's other end. For a relay, it is the sibling's client.
     let peer: PeerAddress
-    /// How the connection came from other workers (`RelayMark`).
+    /// How the connection came from other workers (`MoveCount`).
     let moves: UInt8
     /// The worker that it came from.
     let sibling: UInt32?
     /// The verdict on the request's proof that a node sent it.
     var hop = RouteMachine.Hop.none
-    /// The `NodeMark` in that proof. It counts only if `isNode`.
+    /// The `NodeHash` in that proof. It counts only if `isNode`.
     var node: UInt64?
     /// This worker made the request itself, for forward auth (`ForwardCheck`).
     var isCheck = false
 
     /// A sibling has admitted the request, and counts and logs it.
-    var isRelayed: Bool { RelayMark.isRelayed(moves) }
+    var isRelayed: Bool { MoveCount.isRelayed(moves) }
     /// Another node has admitted the request.
     var isNode: Bool { hop == .proven }
     /// Whether this worker must check the token and draw the quota.

@@ -295,10 +295,10 @@ struct RequestPhases {
         try readName(head, bytes, isOurs: origin.isRelayed || origin.isCheck || claimsNode, port)
         if claimsNode, let endpoint = target.endpoint {
             origin.hop = port.judgeHop(head, bytes, endpoint, from: origin)
-            origin.node = NodeMark.sender(head, bytes)
+            origin.node = NodeHash.sender(head, bytes)
             // That node has removed the client's token, so only that node can admit the request.
             if origin.hop == .stale, tokens(port).isEnabled { return .unroutable(.backToNode) }
-            if origin.hop != .none, let meant = OwnerMark(head, bytes), let owner = target.owner(port), meant != owner {
+            if origin.hop != .none, let meant = OwnerTag(head, bytes), let owner = target.owner(port), meant != owner {
                 return .unroutable(.backToNode)
             }
             if !origin.isOurs {

@@ -35,7 +35,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     #if !DEBUG
         @safe @exclusivity(unchecked)
     #endif
-    private var visitMark = VisitMark()
+    private var visitMark = LastVisit()
     private var report = ExchangeReport()
     private var refusals = RefusalBudget()
     private var delayed: Delayed?
@@ -50,7 +50,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         super.init(
             port.context, channel: channel, clientHost: arrival.peer.hostText,
             isFromOurs: origin.isRelayed || !port.nodes.isEmpty && port.nodes.isMember(arrival.peer), input: input)
-        isSecure = channel is TLSChannel || RelayMark.isSecure(origin.moves)
+        isSecure = channel is TLSChannel || MoveCount.isSecure(origin.moves)
     }
 
     /// A channel of a link carries its next request, which may be another client's. Returns false if this connection can't serve it.
@@ -61,7 +61,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         guard dedicated == nil else { return false }
         router.close()
         request = RequestPhases(Origin(peer: client.peer, moves: client.moves, sibling: last.sibling), last: request.target.endpoint)
-        isSecure = RelayMark.isSecure(client.moves)
+        isSecure = MoveCount.isSecure(client.moves)
         clientHost.removeAll(keepingCapacity: true)
         for index in host.indices { clientHost.append(host[index]) }
         return true
@@ -209,7 +209,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         let stream = StreamConnection(port, request, router)
         request.drawn = QuotaHold()
         stream.log = ExchangeReport.upgraded(self)
-        stream.visitMark.begin(self)
+        stream.lastVisit.begin(self)
         let client = upgrade.accept(self, hasLeftTLS: service.hasLeftTLS)
         port.connections.untrack(self, isOpen: true)
         stream.join(client, service, pace: pace)

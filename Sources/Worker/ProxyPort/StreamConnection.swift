@@ -27,7 +27,7 @@ final class StreamConnection: EndpointClient {
     let hasResponded = true
     /// The access log's line, still without its end; nil if nothing is logged.
     var log: (entry: AccessEntry, requestID: [UInt8])?
-    var visitMark = VisitMark()
+    var lastVisit = LastVisit()
     private var counted = CountedBytes()
     private(set) var relay: Relay?
     /// The visitor's socket, if the stream has left TLS.
@@ -73,7 +73,7 @@ final class StreamConnection: EndpointClient {
 
     func countProgress() {
         if let relay { port.telemetry.usage?.add(request, relay.carriedBytes, since: &counted) }
-        visitMark.keepOpen(port)
+        lastVisit.keepOpen(port)
     }
 
     private func ended(_ outcome: RelayOutcome, early: Int) {
@@ -85,7 +85,7 @@ final class StreamConnection: EndpointClient {
             log.entry.end(outcome, early: early, duration: port.context.loop.now - log.entry.summary.started)
             port.telemetry.accessLog.connection(log.entry, requestID: log.requestID)
         }
-        visitMark.end(port)
+        lastVisit.end(port)
         router.finish()
         request.giveBack(port)
         relay = nil

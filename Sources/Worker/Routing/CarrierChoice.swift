@@ -13,7 +13,7 @@ struct ServingAgent {
     let place: AgentPlace?
     let number: UInt64
     /// Revoking this token ends the request, even after the agent's session has gone.
-    let token: TokenMarks
+    let token: TokenDigests
     /// What the agent announced. Another worker can free `place` at any moment, so guards read this copy. Its health may be outdated.
     let traits: AgentTraits
 }
@@ -109,7 +109,7 @@ struct CarrierChoice {
             guard let kind else { continue }
             if needs.isTCP ? endpoint.isDirect : tunnel.agent != nil { port.telemetry.dataShortage() }
             let agent = ServingAgent(
-                place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.marks, traits: tunnel.traits)
+                place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.digests, traits: tunnel.traits)
             return Carrier(kind: kind, way: .session(tunnel.id), agent: agent, mayDecline: mayDecline)
         }
         return nil

@@ -64,7 +64,7 @@ final class Endpoint {
     var policy: EndpointPolicy?
     var visitorKey: String?
     /// Cached by `UserDirectory`.
-    var user: (version: Int, quotas: OwnerQuotas?, mark: OwnerMark?) = (0, nil, nil)
+    var user: (version: Int, quotas: OwnerQuotas?, mark: OwnerTag?) = (0, nil, nil)
     private var turn = 0
     fileprivate var isAsked = false
     /// Whether the supervisor's last answer knew the endpoint, and no change has been reported since.

@@ -47,7 +47,7 @@ final class Router {
     func start(_ request: Admitted, for client: any RouterClient) {
         self.client = client
         if route.admitted == nil {
-            route.machine = RouteMachine(relaying: RelayMark.relaying(request.origin.moves), hop: request.origin.hop)
+            route.machine = RouteMachine(relaying: MoveCount.relaying(request.origin.moves), hop: request.origin.hop)
         }
         // The table may have forgotten the endpoint while a phase waited.
         let isCurrent = request.endpoint.isKnown || request.isUnknown
@@ -151,7 +151,7 @@ final class Router {
         // When this node ends, the agent comes back at another, if there is one.
         facts.isStaying = !port.admission.isDraining || facts.isInCluster
         facts.hasBody = needs.hasBody
-        facts.canMove = needs.isMovable && origin.moves < RelayMark.movesMax && !needs.isRetry
+        facts.canMove = needs.isMovable && origin.moves < MoveCount.movesMax && !needs.isRetry
         facts.isUnplaced = needs.isMovable && origin.moves == 0 && !hasServed
         facts.becomesStream = needs.becomesStream
         facts.areSilent = facts.isInCluster && port.agents.areAll(.silent, endpoint)
@@ -272,7 +272,7 @@ final class Router {
     {
         hasServed = true
         route.way = .sibling(sibling)
-        let relayed = RelayedClient(peer: origin.peer, moves: RelayMark.next(origin.moves, isSecure: client.isSecure))
+        let relayed = RelayedClient(peer: origin.peer, moves: MoveCount.next(origin.moves, isSecure: client.isSecure))
         guard let upstream = relays.connect(relayed, host: client.clientHost, to: sibling, login: login, isStream: isStream, port) else {
             return advance(.siblingUnreachable)
         }

@@ -6,16 +6,16 @@ import PikoText
 
 /// One message. It has no reply, and may get lost.
 struct AgentNotice: Equatable {
-    /// `listener` is an `AgentTraits.listener`, `session` a `Tunnel.number`, and `node` the asking node's `NodeMark`.
+    /// `listener` is an `AgentTraits.listener`, `session` a `Tunnel.number`, and `node` the asking node's `NodeHash`.
     enum Kind: Equatable {
         /// Asks which agents answer pings, because that listener is silent.
         case rollCall(listener: UInt32, node: UInt64)
         case sameAgentAnswers(listener: UInt32)
         case otherAgentAnswers(listener: UInt32)
         /// Asks for a token that renews this one, which the listener's retired tunnel has.
-        case tokenWanted(listener: UInt32, marks: TokenMarks, node: UInt64)
+        case tokenWanted(listener: UInt32, digests: TokenDigests, node: UInt64)
         /// `expiry` is in Unix seconds, or `UInt64.max` for never.
-        case token(listener: UInt32, marks: TokenMarks, expiry: UInt64)
+        case token(listener: UInt32, digests: TokenDigests, expiry: UInt64)
         /// Cuts the streams of a silent agent.
         case givenUp(session: UInt64, listener: UInt32)
         /// The agent has nothing left of that session. `hasMoved`: it has reset the data connections, because its address changed.
@@ -42,9 +42,10 @@ struct AgentNotice: Equatable {
             case .rollCall(let listener, let node): "roll-call/\(listener)/\(node)"
             case .sameAgentAnswers(let listener): "same/\(listener)"
             case .otherAgentAnswers(let listener): "other/\(listener)"
-            case .tokenWanted(let listener, let marks, let node):
-                "token-wanted/\(listener)/\(marks.key)/\(marks.subject)/\(marks.id)/\(node)"
-            case .token(let listener, let marks, let expiry): "token/\(listener)/\(marks.key)/\(marks.subject)/\(marks.id)/\(expiry)"
+            case .tokenWanted(let listener, let digests, let node):
+                "token-wanted/\(listener)/\(digests.key)/\(digests.subject)/\(digests.id)/\(node)"
+            case .token(let listener, let digests, let expiry):
+                "token/\(listener)/\(digests.key)/\(digests.subject)/\(digests.id)/\(expiry)"
             case .givenUp(let session, let listener): "given-up/\(listener)/\(session)"
             case .lost(let session, let hasMoved): "lost/\(session)/\(hasMoved ? 1 : 0)"
             case .shed(let listener): "shed/\(listener)"
@@ -68,11 +69,11 @@ struct AgentNotice: Equatable {
         case ("same", 1): kind = .sameAgentAnswers(listener: listener)
         case ("other", 1): kind = .otherAgentAnswers(listener: listener)
         case ("token-wanted", 5):
-            let marks = TokenMarks(key: numbers[1], subject: numbers[2], id: numbers[3])
-            kind = .tokenWanted(listener: listener, marks: marks, node: numbers[4])
+            let digests = TokenDigests(key: numbers[1], subject: numbers[2], id: numbers[3])
+            kind = .tokenWanted(listener: listener, digests: digests, node: numbers[4])
         case ("token", 5):
-            let marks = TokenMarks(key: numbers[1], subject: numbers[2], id: numbers[3])
-            kind = .token(listener: listener, marks: marks, expiry: numbers[4])
+            let digests = TokenDigests(key: numbers[1], subject: numbers[2], id: numbers[3])
+            kind = .token(listener: listener, digests: digests, expiry: numbers[4])
         case ("given-up", 2): kind = .givenUp(session: numbers[1], listener: listener)
         case ("lost", 2): kind = .lost(session: numbers[0], hasMoved: numbers[1] == 1)
         case ("shed", 1): kind = .shed(listener: listener)

@@ -10,7 +10,7 @@ import PikoWire
 /// The nodes that the cluster has lost.
 final class LostNodes {
     private unowned let port: ProxyPort
-    /// The `NodeMark`s of those that it has given up, the oldest first.
+    /// The `NodeHash`s of those that it has given up, the oldest first.
     private var givenUp: [UInt64] = []
 
     private static let rememberedMax = 1_024

@@ -36,7 +36,7 @@ final class NoticeCourier {
 
     init(_ port: ProxyPort) {
         self.port = port
-        ownNode = NodeMark.of(port.hopProof.nodeID)
+        ownNode = NodeHash.of(port.hopProof.nodeID)
     }
 
     /// Tells the nodes that have tunnels of the endpoint, whose route must be known. Returns false if there is none.

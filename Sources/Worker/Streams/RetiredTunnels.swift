@@ -32,7 +32,7 @@ final class RetiredTunnels {
     }
 
     func add(_ tunnel: Tunnel) {
-        guard tunnel.traits.listener != 0, !tunnel.token.marks.isEmpty else { return }
+        guard tunnel.traits.listener != 0, !tunnel.token.digests.isEmpty else { return }
         entries[tunnel.endpoint.name, default: [:]][tunnel.id] = Entry(tunnel)
         if !timer.isScheduled { timer.schedule(after: Self.interval) }
     }
@@ -64,20 +64,20 @@ final class RetiredTunnels {
         for entry in (entries[endpoint.name] ?? [:]).values where isDue(entry) {
             entry.askedAt = port.context.loop.now
             let listener = entry.tunnel.traits.listener
-            courier.tellServers(of: endpoint, .tokenWanted(listener: listener, marks: entry.tunnel.token.marks, node: courier.ownNode))
+            courier.tellServers(of: endpoint, .tokenWanted(listener: listener, digests: entry.tunnel.token.digests, node: courier.ownNode))
         }
     }
 
     /// Answers for this worker's serving tunnels.
-    func tellToken(of endpoint: String, listener: UInt32, after old: TokenMarks, to node: UInt64) {
+    func tellToken(of endpoint: String, listener: UInt32, after old: TokenDigests, to node: UInt64) {
         let successors = port.routes.known(endpoint)?.tunnels.filter { Self.renews($0, old, of: listener) }
         guard let longest = successors?.max(by: { $0.expiry ?? .max < $1.expiry ?? .max }) else { return }
-        let token = AgentNotice.Kind.token(listener: listener, marks: longest.token.marks, expiry: longest.expiry ?? .max)
+        let token = AgentNotice.Kind.token(listener: listener, digests: longest.token.digests, expiry: longest.expiry ?? .max)
         courier.tell(node: node, AgentNotice(endpoint, token))
     }
 
-    private static func renews(_ tunnel: Tunnel, _ old: TokenMarks, of listener: UInt32) -> Bool {
-        let new = tunnel.token.marks
+    private static func renews(_ tunnel: Tunnel, _ old: TokenDigests, of listener: UInt32) -> Bool {
+        let new = tunnel.token.digests
         guard !tunnel.lacksKey, new.subject == old.subject else { return false }
         if tunnel.belongs(to: listener) { return true }
         // An agent may get a new listener ID with a reload or upgrade. Then only the token tells that it is the same agent.
@@ -86,15 +86,15 @@ final class RetiredTunnels {
     }
 
     /// The tunnel takes the new token's marks, and its streams keep the old ones. So revoking either token cuts them.
-    func cover(_ endpoint: String, listener: UInt32, marks: TokenMarks, expiry: UInt64) {
+    func cover(_ endpoint: String, listener: UInt32, digests: TokenDigests, expiry: UInt64) {
         let all = port.authentications
         for tunnel in (entries[endpoint] ?? [:]).values.map(\.tunnel) where tunnel.belongs(to: listener) {
-            guard !marks.isEmpty, marks.subject == tunnel.token.marks.subject else { continue }
+            guard !digests.isEmpty, digests.subject == tunnel.token.digests.subject else { continue }
             guard tunnel.lacksKey || expiry > tunnel.expiry ?? .max else { continue }
             // The other node may not have heard of a revocation yet.
-            guard all.accepts(marks, ofAgentOf: tunnel.endpoint.tenant), all.mayServe(tunnel.endpoint, marks) else { continue }
+            guard all.accepts(digests, ofAgentOf: tunnel.endpoint.tenant), all.mayServe(tunnel.endpoint, digests) else { continue }
             var token = tunnel.token
-            token.marks = marks
+            token.digests = digests
             tunnel.renew(token, expiry: expiry == .max ? nil : expiry)
         }
     }

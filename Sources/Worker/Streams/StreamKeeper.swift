@@ -68,7 +68,8 @@ final class StreamKeeper {
         case .sameAgentAnswers(let listener): silentAgents.sameAgentAnswered(endpoint, listener: listener)
         case .otherAgentAnswers(let listener): silentAgents.otherAgentAnswered(endpoint, listener: listener)
         case .tokenWanted(let listener, let old, let node): retiredTunnels.tellToken(of: endpoint, listener: listener, after: old, to: node)
-        case .token(let listener, let marks, let expiry): retiredTunnels.cover(endpoint, listener: listener, marks: marks, expiry: expiry)
+        case .token(let listener, let digests, let expiry):
+            retiredTunnels.cover(endpoint, listener: listener, digests: digests, expiry: expiry)
         case .givenUp(let session, let listener): lostSessions.givenUp(session, of: endpoint, listener: listener)
         case .lost(let session, let hasMoved): lostSessions.reported(session, of: endpoint, hasMoved: hasMoved)
         case .shed(let listener): tunnels.noteShed(listener, of: endpoint)

@@ -216,7 +216,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         } else {
             var input = ByteBuffer()
             input.append(bytes.span)
-            port.connections.adopt(descriptor, Arrival(listener: .tcp, peer: origin.peer, moves: RelayMark.movesMax), input: input)
+            port.connections.adopt(descriptor, Arrival(listener: .tcp, peer: origin.peer, moves: MoveCount.movesMax), input: input)
         }
         leave(isOpen: false)
     }

@@ -17,7 +17,7 @@ import PikoTransport
 import PikoWire
 
 /// Keeps a client of `proxy.ports` out of `proxy.limits.max_connections` while its channel lives.
-private final class TCPClientMark {
+private final class TCPClientTag {
     private let telemetry: WorkerTelemetry
     /// The client's place in its own port's limits.
     private let place: AnyObject?
@@ -136,7 +136,7 @@ final class Reception {
         }
         guard let (tcp, number) = tcpPort(of: stream) else { return turnAway(stream, arrival, .unknown, "a reload has closed the port") }
         enter(stream, arrival, tcp.rules, isLimited: true) { [self] in
-            stream.attachment = TCPClientMark(port.telemetry, holding: stream.attachment)
+            stream.attachment = TCPClientTag(port.telemetry, holding: stream.attachment)
             serve(stream, $0, at: tcp.config, number, input: $1)
         }
     }
@@ -146,7 +146,7 @@ final class Reception {
         guard let target = RawTarget(takingFrom: &input) else { return turnAway(stream, arrival, .invalid, "a sibling named no endpoint") }
         if let tcp = tcpPort(of: stream) {
             entrances.recount(stream, tcp.port.rules, arrival.peer)
-            stream.attachment = TCPClientMark(port.telemetry, holding: stream.attachment)
+            stream.attachment = TCPClientTag(port.telemetry, holding: stream.attachment)
         } else {
             entrances.lease(stream, .proxy)
         }

@@ -82,7 +82,7 @@ final class TokenStatus {
         if tenant?.isSuspended == true { throw TenantTable.suspended(status: 403) }
         let prefix = String(decoding: tenant?.prefix ?? [], as: UTF8.self)
         // A tenant makes its own subjects, so it counts as one user.
-        try count(prefix.isEmpty ? "\(permission.identity.marks.subject)" : prefix)
+        try count(prefix.isEmpty ? "\(permission.identity.digests.subject)" : prefix)
         let patterns = (permission.endpoints.names ?? ["*"]).filter { !$0.utf8.contains(EndpointName.separator) }
         let head = [UInt8](copying: bytes)
         let granted = permission.tenantReach.grants.map(\.pattern)

@@ -30,7 +30,7 @@ struct DataCredentials {
     private static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
 
     /// Appends a credential for an agent's data connections of the endpoint. `limit`: when the agent's token ends.
-    func write(agent: [UInt8], _ traits: AgentTraits, endpoint: Endpoint, limit: UInt64?, token: TokenMarks, into buffer: inout ByteBuffer) {
+    func write(agent: [UInt8], _ traits: AgentTraits, endpoint: Endpoint, limit: UInt64?, token: TokenDigests, into buffer: inout ByteBuffer) {
         // Such an agent believes only its session's node about visitors, so other nodes must refuse its data connections.
         let key = keys[traits.checksVisitors ? keys.count - 1 : 0]
         let expiry = min(Self.now + Self.life, limit ?? .max)

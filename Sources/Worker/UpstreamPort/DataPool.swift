@@ -20,7 +20,7 @@ import PikoWire
 final class DataUpstream: HTTPUpstream {
     /// Which agent's listener opened it.
     let agent: [UInt8]
-    let token: TokenMarks
+    let token: TokenDigests
     /// Whether its agent has asked for zero-copy.
     fileprivate(set) var mayLeaveTLS = false
     private let owner: DataPool
@@ -83,11 +83,11 @@ private final class DataGroup {
     /// Its busy connections go on. Those that come with a renewed token form a new group.
     var hasExpired = false
     /// What is known of that token.
-    var token: TokenMarks
+    var token: TokenDigests
     /// Kept here, because data connections outlast their session's place in the shared table.
     var traits: AgentTraits?
 
-    init(agent: [UInt8], _ token: TokenMarks, idle: UpstreamPool) {
+    init(agent: [UInt8], _ token: TokenDigests, idle: UpstreamPool) {
         self.agent = agent
         self.token = token
         number = DataUpstream.number(of: agent)
@@ -135,7 +135,7 @@ final class DataPool {
     var agentCount: Int { groups.count }
 
     /// These agents, and what is known of their tokens.
-    var agents: [(id: [UInt8], token: TokenMarks)] { groups.filter { !$0.hasExpired }.map { ($0.agent, $0.token) } }
+    var agents: [(id: [UInt8], token: TokenDigests)] { groups.filter { !$0.hasExpired }.map { ($0.agent, $0.token) } }
 
     /// Whether one waits for a stream.
     var hasIdle: Bool {
@@ -173,7 +173,7 @@ final class DataPool {
     // MARK: Coming and going
 
     /// Takes over a data connection whose upgrade is done, or which a sibling gave. `limit`: when the agent's token ends.
-    func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks, mayLeaveTLS: Bool = false) {
+    func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenDigests, mayLeaveTLS: Bool = false) {
         let group = self.group(of: agent, token)
         group.traits = traits(of: group)
         if let limit, limit > group.expiry ?? 0 { extend(group, to: limit, token: token) }
@@ -193,11 +193,11 @@ final class DataPool {
     fileprivate func traits(of group: DataGroup) -> AgentTraits? { group.traits ?? table.agents.lastTraits(of: group.number, endpoint) }
 
     /// The agent's session has another token. Other workers learn of it from the next data connection that they get.
-    func renewed(_ agent: [UInt8], limit: UInt64?, token: TokenMarks) {
+    func renewed(_ agent: [UInt8], limit: UInt64?, token: TokenDigests) {
         for group in groups where group.agent == agent && !group.hasExpired { extend(group, to: limit, token: token) }
     }
 
-    private func extend(_ group: DataGroup, to limit: UInt64?, token: TokenMarks) {
+    private func extend(_ group: DataGroup, to limit: UInt64?, token: TokenDigests) {
         (group.expiry, group.token) = (limit, token)
         group.limit = limit.map { limit in
             ExpiryTimer(table.loop, at: limit) { [unowned self, unowned group] in
@@ -224,7 +224,7 @@ final class DataPool {
         }
     }
 
-    private func group(of agent: [UInt8], _ token: TokenMarks) -> DataGroup {
+    private func group(of agent: [UInt8], _ token: TokenDigests) -> DataGroup {
         if let known = groups.first(where: { $0.agent == agent && !$0.hasExpired }) { return known }
         let pool = UpstreamPool(table.loop, idleMax: table.limits.connectionsMax, idleTimeout: table.limits.idleTimeout)
         if isClosed { pool.close() }
@@ -321,7 +321,7 @@ final class DataPool {
     }
 
     /// One that can be spared for a sibling, of an agent of which more than one waits; those with TLS can't move.
-    func spare() -> (DataUpstream, TokenMarks)? {
+    func spare() -> (DataUpstream, TokenDigests)? {
         guard let group = groups.first(where: { $0.idle.count > 1 && $0.limit == nil && $0.idle.next?.channel is Stream }) else {
             return nil
         }

@@ -56,7 +56,7 @@ final class DataTable {
 
     /// Takes over a data connection of the endpoint: its upgrade is done, or a sibling gave it. `limit`: when the agent's token ends.
     func adopt(
-        _ channel: Channel, endpoint: Endpoint, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks,
+        _ channel: Channel, endpoint: Endpoint, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenDigests,
         mayLeaveTLS: Bool = false
     ) {
         guard !hasLeft(agent) else {
@@ -112,7 +112,7 @@ final class DataTable {
     }
 
     /// Gives an idle connection to the sibling.
-    func give(_ connection: DataUpstream, of endpoint: Endpoint, to sibling: UInt32, token: TokenMarks) {
+    func give(_ connection: DataUpstream, of endpoint: Endpoint, to sibling: UInt32, token: TokenDigests) {
         let (agent, isUsed, name) = (connection.agent, connection.isReused, endpoint.name)
         DataGift.send(connection.takeChannel()) { [self] descriptor in
             // Meanwhile the sibling may have been told that nothing comes any more.
@@ -140,7 +140,7 @@ final class DataTable {
     }
 
     /// A connection that another worker gave.
-    func take(_ stream: Stream, endpoint name: String, agent: [UInt8], isUsed: Bool, token: TokenMarks) {
+    func take(_ stream: Stream, endpoint name: String, agent: [UInt8], isUsed: Bool, token: TokenDigests) {
         telemetry.connectionOpened(.upstream, isMoved: true)
         adopt(stream, endpoint: routes.endpoint(named: name), agent: agent, isUsed: isUsed, token: token)
     }

@@ -121,10 +121,10 @@ final class TunnelTable {
     private func sendRegistration(of tunnel: Tunnel, _ quotas: TunnelQuotas) {
         let kind = tunnel.agent == nil ? TunnelKind.session : .directSession
         var fields = offerLine(of: tunnel).map { ControlFields(.offers, line: $0.text) } ?? ControlFields()
-        let marks = tunnel.token.marks
+        let digests = tunnel.token.digests
         // The devices of one enrolment token share their `jti`, and so one allowance of certificates.
-        let hasOwnSubject = marks.subject != 0 && !authentications.isDevice(tunnel)
-        if !marks.isEmpty { fields.set(.tokenOwner, number: hasOwnSubject ? marks.subject : marks.id) }
+        let hasOwnSubject = digests.subject != 0 && !authentications.isDevice(tunnel)
+        if !digests.isEmpty { fields.set(.tokenOwner, number: hasOwnSubject ? digests.subject : digests.id) }
         supervisor.send(.register(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, kind: kind, quotas: quotas), fields: fields)
     }
 
@@ -258,7 +258,7 @@ final class TunnelTable {
         }
         if isMoved {
             // Its token, or the key of that, may have gone while it was on its way.
-            let (token, tenant) = (tunnel.token.marks, tunnel.endpoint.tenant)
+            let (token, tenant) = (tunnel.token.digests, tunnel.endpoint.tenant)
             if let reason = authentications.objection(to: tunnel) { return tunnel.close(for: reason) }
             if token.key != 0 { tunnel.keyIsKnown(authentications.hasKey(token.key, of: tenant)) }
         }

@@ -296,11 +296,11 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         answer.append("x-piko-pool: ")
         DirectPoolLimits(connectionsMax: port.data.limits.connectionsMax, idleMax: port.data.limits.idleMax).write(into: &answer)
         answer.append("\r\n")
-        writeCredential(agent, tunnel.endpoint, limit: tunnel.expiry, token: tunnel.token.marks, into: &answer)
+        writeCredential(agent, tunnel.endpoint, limit: tunnel.expiry, token: tunnel.token.digests, into: &answer)
     }
 
     private func writeCredential(
-        _ agent: [UInt8], _ endpoint: Endpoint, limit: UInt64?, token: TokenMarks, into answer: inout ByteBuffer
+        _ agent: [UInt8], _ endpoint: Endpoint, limit: UInt64?, token: TokenDigests, into answer: inout ByteBuffer
     ) {
         answer.append("x-piko-credential: ")
         let traits = port.data.agents.lastTraits(of: DataUpstream.number(of: agent), endpoint) ?? []

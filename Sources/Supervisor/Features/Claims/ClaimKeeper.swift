@@ -196,7 +196,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         }
     }
 
-    /// Also frees stored claims that lack the tenant's mark. Its successor has no agent here yet.
+    /// Also frees stored claims that lack the tenant's tag. Its successor has no agent here yet.
     func tenantEnded(_ tenant: String, succeeded: UInt64?) {
         release { claim in
             claim.tenant == tenant && (claim.granted / 1_000 < succeeded ?? .max || facts.local[.use(claim.name)] != nil)

@@ -95,7 +95,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         case .fleetOrder(let number, _) where link.isBacklogged: Report.busy.send(to: link, request: number)
         case .fleetOrder(let number, let order): carryOut(order) { $0.send(to: link, request: number) }
         case .spendProof(let number, let digest, let time) where !link.isBacklogged:
-            let isFirstUse = proofs.spend(ProofMark(digest: digest, time: time), now: SystemClock.now)
+            let isFirstUse = proofs.spend(ProofSummary(digest: digest, time: time), now: SystemClock.now)
             FeatureUpdate.proofSpent(request: number, isFirstUse ? .firstUse : .replayed).send(to: [link])
         default: break
         }

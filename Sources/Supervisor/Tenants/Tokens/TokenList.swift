@@ -80,13 +80,13 @@ final class TokenList: NodeFeature, OperationSource {
 
     /// Returns a function that tells the state of a record of this tenant. An expired token has none.
     private func judge(for tenant: TenantConfig, at now: UnixTime) -> (TokenRecord) -> ListedToken.State? {
-        var marks: [TokenRequest.Role: [String]] = [:]
-        for role in TokenRequest.Role.allCases { marks[role] = secrets(for: role, of: tenant).map(TokenRecord.mark) }
+        var digests: [TokenRequest.Role: [String]] = [:]
+        for role in TokenRequest.Role.allCases { digests[role] = secrets(for: role, of: tenant).map(TokenRecord.digest) }
         return { [table] record in
             let token = record.token
             if token.hasExpired(at: now) { return nil }
             if token.revocations.contains(where: table.book.isRevoked) { return .revoked }
-            guard marks[token.role, default: []].contains(record.keyMark) else { return .keyReplaced }
+            guard digests[token.role, default: []].contains(record.keyDigest) else { return .keyReplaced }
             return token.isExpiring(at: now) ? .expiring : .valid
         }
     }
@@ -96,7 +96,7 @@ final class TokenList: NodeFeature, OperationSource {
     /// Never fails, and waits for no disk or node. Returns whether the token got a record.
     func add(_ token: ListedToken) -> Bool {
         guard let tenant = tenant(named: token.tenant), let secret = secrets(for: token.role, of: tenant).first else { return false }
-        let record = TokenRecord(token: token, tenantID: owner(tenant).id, keyMark: TokenRecord.mark(ofSecret: secret))
+        let record = TokenRecord(token: token, tenantID: owner(tenant).id, keyDigest: TokenRecord.digest(ofSecret: secret))
         guard let key = place(for: record, of: tenant) else {
             unlistedCount += 1
             return false

@@ -23,16 +23,16 @@ struct TokenOwner: Hashable {
 struct TokenRecord: Document {
     var token = ListedToken()
     var tenantID = ""
-    /// The mark of the secret that signed the token.
-    var keyMark = ""
+    /// The digest of the secret that signed the token.
+    var keyDigest = ""
 
     mutating func map(_ fields: inout Fields) {
         token.map(&fields)
         fields.map("tenant_id", &tenantID)
-        fields.map("key_mark", &keyMark)
+        fields.map("key_mark", &keyDigest)
     }
 
-    static func mark(ofSecret secret: String) -> String { Hex.encode(SHA256.hash(Array("piko token list\n\(secret)".utf8)).prefix(4)) }
+    static func digest(ofSecret secret: String) -> String { Hex.encode(SHA256.hash(Array("piko token list\n\(secret)".utf8)).prefix(4)) }
 
     var owner: TokenOwner { TokenOwner(name: token.tenant, id: tenantID) }
 }

@@ -96,7 +96,7 @@ final class AgentCalls {
             all.refused(error, by: keys)
             return refusal("\(error.text)")
         }
-        let (old, new) = (tunnel.token.marks, permission.identity.marks)
+        let (old, new) = (tunnel.token.digests, permission.identity.digests)
         guard new.subject == old.subject, new.id == old.id, tunnel.offer?.offer.hasClaims != true,
             permission.quotas + (tenant?.tunnelQuotas ?? []) == tunnel.quotas
         else { return refusal("the token needs a new session, because its sub, jti or limits differ or the tunnel has claims") }
@@ -104,10 +104,10 @@ final class AgentCalls {
         port.telemetry.count(fleet: .renewals)
         if !port.authentications.isDevice(tunnel) { inventory.markChanged(tunnel) }
         let credential = tunnel.agent.map { agent in
-            endpoint.data?.renewed(agent, limit: tunnel.expiry, token: tunnel.token.marks)
+            endpoint.data?.renewed(agent, limit: tunnel.expiry, token: tunnel.token.digests)
             var text = ByteBuffer()
             port.credentials.write(
-                agent: agent, tunnel.traits, endpoint: endpoint, limit: tunnel.expiry, token: tunnel.token.marks,
+                agent: agent, tunnel.traits, endpoint: endpoint, limit: tunnel.expiry, token: tunnel.token.digests,
                 into: &text)
             return JSONValue.string(String(decoding: [UInt8](copying: text.span), as: UTF8.self))
         }

@@ -13,7 +13,7 @@ import PikoWire
 /// This worker's open questions about proofs.
 final class ProofChecker {
     private struct Question {
-        let mark: ProofMark
+        let summary: ProofSummary
         let timer: CallbackTimer
         let done: (Bool) -> Void
         var forward: AdminForward?
@@ -42,10 +42,10 @@ final class ProofChecker {
             warn(origin.node, "too many proofs wait for their check")
             return done(false)
         }
-        let (request, mark) = (supervisor.newNumber(), ProofMark(digest: digest, time: origin.time))
+        let (request, summary) = (supervisor.newNumber(), ProofSummary(digest: digest, time: origin.time))
         let timer = CallbackTimer(port.context.loop) { [unowned self] in fail(request, origin.node, "no answer in time") }
         timer.schedule(after: Self.timeout)
-        open[request] = Question(mark: mark, timer: timer, done: done)
+        open[request] = Question(summary: summary, timer: timer, done: done)
         if origin.node == port.hopProof.nodeID {
             supervisor.send(.spendProof(request: request, digest: digest, time: origin.time))
         } else {
@@ -55,7 +55,7 @@ final class ProofChecker {
 
     private func ask(_ node: String, over channel: Channel?, _ request: UInt64) {
         guard let channel else { return fail(request, node, "the node is unknown or its proxy port is unreachable") }
-        guard let path = open[request]?.mark.path(after: Self.nodePrefix) else { return channel.abort() }
+        guard let path = open[request]?.summary.path(after: Self.nodePrefix) else { return channel.abort() }
         let fields = port.hopProof.adminFields(path: path, now: SystemClock.unixSeconds)
         let forward = AdminForward(port.context.loop, channel, path: path, fields: fields) { [unowned self] answer in
             guard let status = answer?.status else { return fail(request, node, "the connection ended without an answer") }
@@ -88,13 +88,13 @@ final class ProofChecker {
     }
 
     /// The proof that another node asks about. For anyone else the path does not exist.
-    static func question(of client: ProxyConnection) -> ProofMark? {
+    static func question(of client: ProxyConnection) -> ProofSummary? {
         guard client.claimsNode, let path = client.nodePath(below: nodePrefix) else { return nil }
-        return ProofMark(path: path, after: nodePrefix)
+        return ProofSummary(path: path, after: nodePrefix)
     }
 
-    func answer(_ mark: ProofMark, to client: ProxyConnection) {
-        spend(mark.digest, from: NonceOrigin(node: port.hopProof.nodeID, time: mark.time)) { [weak client] isFirstUse in
+    func answer(_ summary: ProofSummary, to client: ProxyConnection) {
+        spend(summary.digest, from: NonceOrigin(node: port.hopProof.nodeID, time: summary.time)) { [weak client] isFirstUse in
             client?.respond(status: isFirstUse ? 200 : 409, contentType: "text/plain", body: Span())
         }
     }

@@ -33,8 +33,8 @@ final class WorkerFleet {
     /// Takes the request and returns true if another node asks about a device's proof. Every request passes here, so it is static: an
     /// ordinary one does not touch the fleet.
     static func answers(_ client: ProxyConnection) -> Bool {
-        guard let mark = ProofChecker.question(of: client) else { return false }
-        client.port.fleet.proofs.answer(mark, to: client)
+        guard let summary = ProofChecker.question(of: client) else { return false }
+        client.port.fleet.proofs.answer(summary, to: client)
         return true
     }
 }

@@ -29,12 +29,12 @@ final class Visitor {
     private(set) lazy var address = email.lowercased()
 
     /// For the access log and `disconnect`, as if the visitor had a token with this `sub`.
-    private(set) lazy var identity = TokenIdentity(marks: marks[0], subject: String(name.prefix(TokenIdentity.textBytesMax)))
+    private(set) lazy var identity = TokenIdentity(digests: digests[0], subject: String(name.prefix(TokenIdentity.textBytesMax)))
 
     /// Every `sub` that names the visitor.
-    private(set) lazy var marks: [TokenMarks] = {
+    private(set) lazy var digests: [TokenDigests] = {
         let exact = [name, name.lowercased(), subject].map { TokenDigest.subject(Array($0.utf8)) }
-        return (exact + [TokenDigest.address(Array(name.utf8))].compactMap(\.self)).map { TokenMarks(subject: $0) }
+        return (exact + [TokenDigest.address(Array(name.utf8))].compactMap(\.self)).map { TokenDigests(subject: $0) }
     }()
 
     /// Whether a user with this address was revoked or reset after the login.
@@ -45,7 +45,7 @@ final class Visitor {
 
     /// The list may name the address in any case, or the provider's subject as `sub`.
     func isRevoked(_ revoked: RevokedTokens, tenant: [UInt8]) -> Bool {
-        !revoked.isEmpty && marks.contains { revoked.contains($0, tenant: tenant) }
+        !revoked.isEmpty && digests.contains { revoked.contains($0, tenant: tenant) }
     }
 }
 

@@ -10,7 +10,7 @@ import PikoTelemetry
 import PikoTransport
 
 /// A connection's last visit. It spares the next request of the same visitor a lookup.
-struct VisitMark {
+struct LastVisit {
     private var entry: VisitReporter.Entry?
     private var isRunning = false
 
@@ -61,12 +61,12 @@ final class VisitReporter {
             endpoint = ObjectIdentifier(target)
             address = request.address
             isUserLogin = request.userLogin != nil
-            if let marks = request.permission?.identity.marks {
-                tokenKey = marks.key
-                holder = marks.subject
-                tokenID = marks.id
+            if let digests = request.permission?.identity.digests {
+                tokenKey = digests.key
+                holder = digests.subject
+                tokenID = digests.id
             }
-            if let visitor = request.visit?.visitor { login = visitor.marks[0].subject }
+            if let visitor = request.visit?.visitor { login = visitor.digests[0].subject }
             if holder == 0, login == 0, !isUserLogin { return nil }
         }
     }
@@ -92,7 +92,7 @@ final class VisitReporter {
     private let log: Logger
     private let supervisor: SupervisorLink
     private var entries: [Key: Entry] = [:]
-    /// Each HTTP/2 stream has a mark of its own, and those of one page load arrive together.
+    /// Each HTTP/2 stream has a last visit of its own, and those of one page load arrive together.
     private var latest: Entry?
     private var unsent: [VisitReport] = []
     private var nextSend = Instant(nanoseconds: 0)

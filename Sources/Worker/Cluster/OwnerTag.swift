@@ -6,7 +6,7 @@ import PikoText
 import PikoWire
 
 /// Travels between nodes as the value of `x-piko-forward`.
-struct OwnerMark: Equatable {
+struct OwnerTag: Equatable {
     private let number: UInt64
 
     init(user id: UInt64) { number = id }

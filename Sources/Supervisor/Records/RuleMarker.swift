@@ -1,9 +1,9 @@
 // Decides whether a node has lost its access rules. See docs/dev/records.md. Pure.
 //
-// Damaged records can't tell that they had rules, so an empty file beside them does: the mark.
+// Damaged records can't tell that they had rules, so an empty file beside them does: the marker.
 
-/// What a node knows of its mark.
-struct RuleMark {
+/// What a node knows of its marker.
+struct RuleMarker {
     enum Presence: Sendable {
         case present, absent
         /// The folder can't be searched.
@@ -35,7 +35,7 @@ struct RuleMark {
         case (nil, .present), (nil, .unknown), (.absent, .present):
             if copy != .unchanged { areRulesLost = true }
         case (.present, .absent):
-            // The operator accepts a loss by removing the mark. If the records have gone too, so has the volume.
+            // The operator accepts a loss by removing the marker. If the records have gone too, so has the volume.
             if copy != .missing { areRulesLost = false }
         case (.unknown, .absent):
             areRulesLost = false

@@ -3,8 +3,8 @@
 import PikoMemory
 import PikoWire
 
-/// Every node computes the same mark for a node's ID.
-enum NodeMark {
+/// Every node computes the same hash for a node's ID.
+enum NodeHash {
     static func of(_ id: String) -> UInt64 {
         let text = NodeProof.fieldText(ofNode: id)
         return AgentRegion.key(text.span)

@@ -5,8 +5,8 @@ import Testing
 
 @testable import PikoSupervisor
 
-@Suite struct RuleMarkTests {
-    private typealias Look = (RuleMark.Presence, RuleMark.Copy)
+@Suite struct RuleMarkerTests {
+    private typealias Look = (RuleMarker.Presence, RuleMarker.Copy)
 
     @Test func aHistoryOfLooksDecides() {
         let table: [(name: String, looks: [Look], isLost: Bool)] = [
@@ -27,19 +27,19 @@ import Testing
             ("it closes while the node runs", [(.absent, .whole), (.unknown, .incomplete)], false),
         ]
         for (name, looks, isLost) in table {
-            var mark = RuleMark()
-            for (presence, copy) in looks { mark.observe(presence, beside: copy) }
-            #expect(mark.areRulesLost == isLost, "\(name)")
+            var ruleMarker = RuleMarker()
+            for (presence, copy) in looks { ruleMarker.observe(presence, beside: copy) }
+            #expect(ruleMarker.areRulesLost == isLost, "\(name)")
         }
     }
 
     @Test func aLossMovesToAnEmptyFolder() {
-        var mark = RuleMark()
-        mark.observe(.present, beside: .incomplete)
-        mark.folderChanged()
-        mark.observe(.absent, beside: .missing)
-        #expect(mark.areRulesLost)
-        #expect(mark.needsWrite(hasRules: false))
+        var ruleMarker = RuleMarker()
+        ruleMarker.observe(.present, beside: .incomplete)
+        ruleMarker.folderChanged()
+        ruleMarker.observe(.absent, beside: .missing)
+        #expect(ruleMarker.areRulesLost)
+        #expect(ruleMarker.needsWrite(hasRules: false))
     }
 
     @Test(arguments: [true, false])

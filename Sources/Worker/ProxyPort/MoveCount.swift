@@ -2,6 +2,6 @@
 
 import PikoControl
 
-extension RelayMark {
+extension MoveCount {
     static func relaying(_ moves: UInt8) -> RouteMachine.Relaying { isLast(moves) ? .last : isRelayed(moves) ? .once : .none }
 }

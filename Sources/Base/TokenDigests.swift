@@ -1,7 +1,7 @@
 // What of a token can be revoked, as digests: every process and node recognises a revoked token by them, without having the token.
 
 /// The digests of one token; 0: it has no such part.
-public struct TokenMarks: Equatable, Sendable {
+public struct TokenDigests: Equatable, Sendable {
     /// Of the key that it was checked with.
     public var key: UInt64
     /// Of its `sub` and its `jti`.

@@ -3,7 +3,7 @@
 internal import PikoJSON
 
 /// Programs of different versions read it, so unknown members are ignored.
-struct UpdateMark: Equatable {
+struct UpdateMarker: Equatable {
     /// How often the installed program has made way for a stored one.
     var handovers = 0
     /// The order that is on trial. It has failed if any other program than `digest` finds it here.
@@ -19,8 +19,8 @@ struct UpdateMark: Equatable {
     }
 }
 
-extension UpdateMark {
-    /// A damaged mark is still a mark.
+extension UpdateMarker {
+    /// A damaged marker is still a marker.
     init(bytes: [UInt8]) {
         let json = JSONValue(document: bytes) ?? .null
         self.init(
