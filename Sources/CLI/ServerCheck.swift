@@ -50,7 +50,7 @@ enum ServerCheck {
         let noteOnState = try checkStateFolder(config, invocation)
         let tenants = try readTenants(config, environment, expands: invocation.expandsEnvironment)
         let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners
-        let overlaps = OwnerMap.mistakes(of: config, beside: owners.book.held)
+        let overlaps = OwnerMap.mistakes(of: config, beside: owners.index.held)
         guard overlaps.isEmpty else { throw CommandFailure(overlaps.map { ConfigError($0).description }.joined(separator: "\n")) }
         let folder = config.server.stateFolder(environment: environment)
         if let problem = FolderFormat.problem(of: folder) { throw CommandFailure(ConfigError(problem).description) }

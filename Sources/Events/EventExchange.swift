@@ -1,6 +1,6 @@
-// Connects the nodes' books, and chooses the recorder: the live node with the lowest ID.
+// Connects the nodes' tables, and chooses the recorder: the live node with the lowest ID.
 //
-// The others send it what only they see, and it sends them its events and conditions. A new recorder first pulls every node's book.
+// The others send it what only they see, and it sends them its events and conditions. A new recorder first pulls every node's table.
 // A cluster without traffic or problems makes no calls. Each call costs a TLS handshake, so news for all nodes waits for `release`.
 
 import PikoBase
@@ -22,7 +22,7 @@ final class EventExchange {
         case problem = 0x70
         case deviceRemoved = 0x72
         case sample = 0x73
-        /// The receiver has missed news, and should pull the sender's book.
+        /// The receiver has missed news, and should pull the sender's table.
         case gap = 0x21
         /// Another line and its sender, which can't reach the recorder itself.
         case forwarded = 0x66
@@ -53,22 +53,22 @@ final class EventExchange {
     private(set) var recorder = ""
     private(set) var dropped: UInt64 = 0
     private let parts: any FeatureParts
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private var peers: [String: Peer] = [:]
     private var chosenAt = Instant(nanoseconds: 0)
     private var hasSettled = false
 
     private static let newsCall = "events-news"
-    private static let bookCall = "events-book"
+    private static let tableCall = "events-book"
     private static let linesPerCall = 500
     private static let backlogMax = 8_000
     /// The previous recorder gets this long to notice.
     private static let handoverTime = Duration.seconds(2)
     private static let pullTimeMax = Duration.seconds(20)
 
-    init(_ parts: any FeatureParts, book: ConditionBook) {
+    init(_ parts: any FeatureParts, conditions: ConditionTable) {
         self.parts = parts
-        self.book = book
+        self.conditions = conditions
     }
 
     func start() {
@@ -77,11 +77,11 @@ final class EventExchange {
             reply([])
             send(to: recorder)
         }
-        parts.calls.serve(Self.bookCall) { [unowned self] request, _, reply in reply(page(JSONValue(document: request) ?? .null)) }
+        parts.calls.serve(Self.tableCall) { [unowned self] request, _, reply in reply(page(JSONValue(document: request) ?? .null)) }
     }
 
     var isChosen: Bool { recorder == parts.records.nodeID }
-    var hasAllBooks: Bool { !parts.records.isCatchingUp && !peers.values.contains { $0.needsPull || $0.isPulling } }
+    var hasAllTables: Bool { !parts.records.isCatchingUp && !peers.values.contains { $0.needsPull || $0.isPulling } }
     var isBusy: Bool { peers.values.contains { $0.isSending || $0.isDue } }
 
     /// Whether this node is chosen, and knows what the previous recorder knew.
@@ -89,7 +89,7 @@ final class EventExchange {
         guard isChosen, !hasSettled else { return isChosen }
         let waited = parts.loop.now - chosenAt
         let isAlone = parts.records.roster.others.isEmpty
-        hasSettled = waited >= (!hasAllBooks ? Self.pullTimeMax : isAlone ? .zero : Self.handoverTime)
+        hasSettled = waited >= (!hasAllTables ? Self.pullTimeMax : isAlone ? .zero : Self.handoverTime)
         return hasSettled
     }
 
@@ -108,7 +108,7 @@ final class EventExchange {
         hasSettled = false
         for node in hasChanged ? current : joined where isChosen || node == recorder {
             peers[node]?.needsPull = true
-            peers[node]?.hasGap = book.count > 0
+            peers[node]?.hasGap = conditions.count > 0
         }
         retry()
     }
@@ -222,10 +222,10 @@ final class EventExchange {
     /// The first byte of an answer is the number of pages. An empty answer means "ask again".
     private func page(_ request: JSONValue) -> [UInt8] {
         if isPosting() { return [] }
-        let count = UInt8(clamping: request.number("pages") > 0 ? Int(request.number("pages")) : book.count / 1_000 + 1)
+        let count = UInt8(clamping: request.number("pages") > 0 ? Int(request.number("pages")) : conditions.count / 1_000 + 1)
         let number = UInt64(request.number("page"))
         var answer = [count]
-        for table in book.tables.values {
+        for table in conditions.tables.values {
             for (key, condition) in table where FNV.hash64(key.subject.utf8) % UInt64(count) == number {
                 answer += Self.line(.condition, condition.json(key))
             }
@@ -237,7 +237,7 @@ final class EventExchange {
         if page == 0 { peers[node]?.needsPull = false }
         peers[node]?.isPulling = true
         let request = JSONValue(fields: ["page": .count(page), "pages": .count(count)])
-        parts.calls.callPatiently(node, Self.bookCall, request.documentBytes) { [unowned self] result in
+        parts.calls.callPatiently(node, Self.tableCall, request.documentBytes) { [unowned self] result in
             peers[node]?.isPulling = false
             guard let answer = try? result.get(), let count = answer.first else {
                 peers[node]?.needsPull = true

@@ -1,6 +1,6 @@
 // Events as a feature of the node: feeds the watches, and carries their results to the store, the other nodes and the webhook.
 //
-//     routes, counters, problems ─► watches ─► ConditionBook ─► EventStore, EventExchange, Outbox
+//     routes, counters, problems ─► watches ─► ConditionTable ─► EventStore, EventExchange, Outbox
 
 import PikoBase
 package import PikoControl
@@ -20,7 +20,7 @@ package final class EventFeature: NodeFeature, OperationSource {
     /// The supervisor's current problems.
     package var nodeProblems: [Problem] = []
     private let parts: any FeatureParts
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private let facts: NodeEndpointDirectory
     private let store: EventStore
     private let visits: VisitHistory
@@ -36,7 +36,7 @@ package final class EventFeature: NodeFeature, OperationSource {
     private var sight = VantageWatch()
     private var flaps = FlapWatch()
     private var watched = WatchedTime()
-    /// They wait until this node has all books, because a change to an outdated one would win over the current one.
+    /// They wait until this node has all tables, because a change to an outdated one would win over the current one.
     private var samples: [(endpoint: String, sample: TrafficSample, node: String)] = []
     /// An upgrade waits until then for the last news to leave.
     private var lastNewsDeadline: Instant?
@@ -64,18 +64,18 @@ package final class EventFeature: NodeFeature, OperationSource {
 
     package init(_ parts: any FeatureParts, owners: any FeatureOwners, traffic: TrafficRegion?, inquiries: Inquiries) {
         self.parts = parts
-        book = ConditionBook()
+        conditions = ConditionTable()
         facts = NodeEndpointDirectory(parts, owners: owners)
         store = EventStore(.events, in: parts.state)
         visits = VisitHistory(parts, events: store) { name in parts.config.upstream.tenants.contains { $0.id == name } }
-        peers = EventExchange(parts, book: book)
+        peers = EventExchange(parts, conditions: conditions)
         reporter = EventReporter(parts, traffic: traffic, inquiries: inquiries, peers: peers)
-        outages = OutageWatch(book, facts: facts)
-        services = ServiceWatch(book, facts: facts)
-        removals = RemovalWatch(book, facts: facts)
-        history = ProblemHistory(book, facts: facts)
-        tokens = TokenWatch(book, facts: facts)
-        outbox = Outbox(book)
+        outages = OutageWatch(conditions, facts: facts)
+        services = ServiceWatch(conditions, facts: facts)
+        removals = RemovalWatch(conditions, facts: facts)
+        history = ProblemHistory(conditions, facts: facts)
+        tokens = TokenWatch(conditions, facts: facts)
+        outbox = Outbox(conditions)
         sender = WebhookSender(parts.loop, outbox: outbox) {
             // After `upgrade --binary`, the node's first folder may hold a version without this helper.
             var program = parts.helperProgram
@@ -93,7 +93,7 @@ package final class EventFeature: NodeFeature, OperationSource {
             stepSoon()
         }
         parts.deviceRemoved = { [unowned self] endpoint, lastServed in
-            guard !book.isRevoked(endpoint), facts.presence(of: endpoint) != .present else { return }
+            guard !conditions.isRevoked(endpoint), facts.presence(of: endpoint) != .present else { return }
             let news = JSONValue(fields: ["endpoint": endpoint.json, "served": lastServed.json])
             peers.tellRecorder(EventExchange.line(.deviceRemoved, news))
             stepSoon()
@@ -110,9 +110,9 @@ package final class EventFeature: NodeFeature, OperationSource {
 
     package func start() {
         isRunning = true
-        store.start { ConditionFile.read(in: $0, into: book, &watched) }
+        store.start { ConditionFile.read(in: $0, into: conditions, &watched) }
         visits.start(node: parts.nodeID)
-        saved = (book.version, parts.loop.now)
+        saved = (conditions.version, parts.loop.now)
         lastTick = parts.loop.now
         outages.patientUntil = UnixTime.now + OutageWatch.startPatience
         noteWatching()
@@ -201,7 +201,7 @@ package final class EventFeature: NodeFeature, OperationSource {
     // MARK: Reports
 
     package var operations: [Operation] {
-        let source = EventOperations(parts, store: store, book: book, sender: sender) { [unowned self] in
+        let source = EventOperations(parts, store: store, conditions: conditions, sender: sender) { [unowned self] in
             noteWatching()
             return watched
         }
@@ -218,7 +218,7 @@ package final class EventFeature: NodeFeature, OperationSource {
         metrics.counter("piko_events_dropped_bytes_total", "Events that were dropped early because the store was full.", store.lostBytes)
         visits.render(into: &metrics)
         sender.render(into: &metrics)
-        let skipped = book.dropped + outages.dropped + services.dropped + removals.dropped + peers.dropped
+        let skipped = conditions.dropped + outages.dropped + services.dropped + removals.dropped + peers.dropped
         metrics.counter("piko_events_skipped_total", "States and samples of endpoints that were forgotten for lack of memory.", skipped)
     }
 
@@ -233,7 +233,7 @@ package final class EventFeature: NodeFeature, OperationSource {
         entry.offlineSince = start(of: .outage, endpoint) ?? entry.offlineSince
         entry.user = facts.user(of: endpoint)
         var known = outages.ends[endpoint].map { (cause: $0.cause, text: $0.text) }
-        if let outage = book[Condition.Key(.outage, endpoint)], outage.isOpen {
+        if let outage = conditions[Condition.Key(.outage, endpoint)], outage.isOpen {
             known = (OutageCause(rawValue: outage.cause) ?? .unknown, outage.text)
         }
         let lockout = facts.lockout(of: endpoint)
@@ -251,7 +251,7 @@ package final class EventFeature: NodeFeature, OperationSource {
 
     /// Nil unless the condition is open.
     private func start(of topic: Condition.Topic, _ endpoint: String) -> String? {
-        guard let condition = book[Condition.Key(topic, endpoint)], condition.isOpen else { return nil }
+        guard let condition = conditions[Condition.Key(topic, endpoint)], condition.isOpen else { return nil }
         return Timestamp.text(unixNanoseconds: UInt64(clamping: condition.since.milliseconds) &* 1_000_000)
     }
 
@@ -275,7 +275,7 @@ package final class EventFeature: NodeFeature, OperationSource {
         switch kind {
         case .condition:
             guard let (key, condition) = Condition.read(json) else { return }
-            book.merge(key, condition)
+            conditions.merge(key, condition)
             if key.topic == .outage { outages.check(key.subject) }
         case .agentEnd:
             let words = json.allStrings
@@ -298,7 +298,7 @@ package final class EventFeature: NodeFeature, OperationSource {
     }
 
     private func countSamples() {
-        guard peers.isRecorder || peers.hasAllBooks else { return }
+        guard peers.isRecorder || peers.hasAllTables else { return }
         for (endpoint, sample, node) in exchange(&samples, with: []) {
             let isOfOutage = outages.count(failures: sample.failures, of: endpoint, at: .now)
             // A node may be back before its loss becomes an outage.
@@ -331,7 +331,7 @@ package final class EventFeature: NodeFeature, OperationSource {
         reporter.reportProblems(nodeProblems)
 
         let now = UnixTime.now
-        reporter.keepCounting(book.all(.outage), at: now)
+        reporter.keepCounting(conditions.all(.outage), at: now)
         outages.review(at: now, isRecorder: wasRecorder && peers.isRecorder)
         if wasRecorder, peers.isRecorder {
             removals.review(at: now)
@@ -410,22 +410,22 @@ package final class EventFeature: NodeFeature, OperationSource {
         }
         publish()
         if isSharing || isLeaving || lastNewsDeadline != nil { peers.release() }
-        if book.unshared.isEmpty { isSharing = false }
+        if conditions.unshared.isEmpty { isSharing = false }
         peers.flush()
 
-        // Large books are saved less often.
-        let pause = book.version == saved.version ? Self.saveEvery : .milliseconds(book.count * 3)
+        // Large tables are saved less often.
+        let pause = conditions.version == saved.version ? Self.saveEvery : .milliseconds(conditions.count * 3)
         if parts.loop.now - saved.time >= pause { save() }
         let awaitsPeers = isRecorder && peers.isBusy && parts.loop.now - lastTick < Self.sharingTimeMax
-        if isRecorder, book.unshared.isEmpty, !awaitsPeers { sender.sendNext() }
+        if isRecorder, conditions.unshared.isEmpty, !awaitsPeers { sender.sendNext() }
         if !peers.isBusy, !sender.isSending { farewell.take()?() }
-        let hasWork = outages.isBusy || outages.needsCounts || !book.unshared.isEmpty || farewell != nil
+        let hasWork = outages.isBusy || outages.needsCounts || !conditions.unshared.isEmpty || farewell != nil
         if hasWork || awaitsPeers || peers.isChosen && !isRecorder { stepSoon() }
     }
 
-    /// Compares the whole book with the routes. A node's loss changes no route, and a restart forgets them all.
+    /// Compares the whole table with the routes. A node's loss changes no route, and a restart forgets them all.
     private func scan() {
-        for key in book.all(.outage).keys { outages.check(key.subject) }
+        for key in conditions.all(.outage).keys { outages.check(key.subject) }
         for endpoint in parts.routes.localEndpoints { outages.check(endpoint) }
         for endpoint in parts.routes.remoteEndpoints { outages.check(endpoint) }
     }
@@ -436,12 +436,12 @@ package final class EventFeature: NodeFeature, OperationSource {
     }
 
     private func publish() {
-        for line in exchange(&book.newEvents, with: []) { keep(line) }
+        for line in exchange(&conditions.newEvents, with: []) { keep(line) }
         for _ in 0..<Self.sharedPerStep {
-            guard let key = book.unshared.popFirst() else { break }
-            if let condition = book[key] { peers.tellAll(EventExchange.line(.condition, condition.json(key))) }
+            guard let key = conditions.unshared.popFirst() else { break }
+            if let condition = conditions[key] { peers.tellAll(EventExchange.line(.condition, condition.json(key))) }
         }
-        if book.unshared.isEmpty { book.unshared = [] }
+        if conditions.unshared.isEmpty { conditions.unshared = [] }
     }
 
     private func noteWatching() {
@@ -451,10 +451,10 @@ package final class EventFeature: NodeFeature, OperationSource {
     }
 
     private func save() {
-        saved = (book.version, parts.loop.now)
-        guard book.version > 0 else { return }
-        book.expire(at: .now)
+        saved = (conditions.version, parts.loop.now)
+        guard conditions.version > 0 else { return }
+        conditions.expire(at: .now)
         noteWatching()
-        store.save(ConditionFile(tables: book.tables, watched: watched))
+        store.save(ConditionFile(tables: conditions.tables, watched: watched))
     }
 }

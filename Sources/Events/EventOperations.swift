@@ -10,14 +10,17 @@ import PikoText
 /// A node answers with a line of its watched times, and then the stored lines.
 struct EventOperations: OperationSource {
     private let parts: any FeatureParts
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private let sender: WebhookSender
 
     static let service = "events"
 
-    init(_ parts: any FeatureParts, store: EventStore, book: ConditionBook, sender: WebhookSender, watched: @escaping () -> WatchedTime) {
+    init(
+        _ parts: any FeatureParts, store: EventStore, conditions: ConditionTable, sender: WebhookSender,
+        watched: @escaping () -> WatchedTime
+    ) {
         self.parts = parts
-        self.book = book
+        self.conditions = conditions
         self.sender = sender
         parts.calls.serve(Self.service) { request, _, reply in
             let isAsked = store.find(EventQuestion(JSONValue(document: request) ?? .null)) { found in
@@ -54,7 +57,7 @@ struct EventOperations: OperationSource {
         page.unwatched = watched.gaps(until: .now)
         for topic in [Condition.Topic.outage, .failing, .slow] {
             let key = Condition.Key(topic, subject)
-            if let condition = book[key], condition.isOpen || topic == .outage { page.current.append(condition.event(key)) }
+            if let condition = conditions[key], condition.isOpen || topic == .outage { page.current.append(condition.event(key)) }
         }
         return page
     }

@@ -46,7 +46,7 @@ final class EventReporter {
     }
 
     /// A minute after a loss, workers count an endpoint's failures only if it has counters. Half of those stay free for served endpoints.
-    func keepCounting(_ outages: ConditionBook.Table, at now: UnixTime) {
+    func keepCounting(_ outages: ConditionTable.Table, at now: UnixTime) {
         var room = TrafficRegion.slotsDefault / 2 - sampler.endpointCount
         for (key, outage) in outages where outage.isOpen && room > 0 && (Duration.seconds(45) ..< .seconds(60)).contains(now - outage.since)
         {

@@ -25,7 +25,7 @@ package protocol FeatureParts: AnyObject {
     var isServing: Bool { get }
     var workers: [WorkerProcess] { get }
     var helperProgram: HelperProcess.Program { get }
-    var aliases: AliasBook { get }
+    var aliases: AliasIndex { get }
 
     /// Gets each line of the audit log.
     var audited: (AuditEntry, Caller) -> Void { get set }
@@ -90,6 +90,6 @@ package protocol FeatureClaims: AnyObject {
 
 /// The users and other owners in effect. `OwnerTable` describes each member.
 package protocol FeatureOwners: AnyObject {
-    var book: OwnerBook { get }
+    var index: UserIndex { get }
     var names: OwnerMap { get }
 }

@@ -48,21 +48,22 @@ public struct FileImport: Equatable {
     }
 
     /// The revocations in the files. Write them before you ask for the invites.
-    public mutating func revocations(_ text: RevocationText, _ files: [String: Invited], _ book: OwnerBook, now: UInt64) -> [RecordChange] {
+    public mutating func revocations(_ text: RevocationText, _ files: [String: Invited], _ index: UserIndex, now: UInt64) -> [RecordChange]
+    {
         let own = Set(text.own)
         let endedIDs = text.ended.map(\.value)
-        let names = Set(endedIDs.compactMap { book.invites[$0].flatMap { book.users[$0]?.name } })
+        let names = Set(endedIDs.compactMap { index.invites[$0].flatMap { index.users[$0]?.name } })
         // A file that exists again holds a later invite.
-        var changes = names.sorted().flatMap { book.ending($0, at: files[$0].map { max($0.modified, 1) - 1 } ?? now) }
+        var changes = names.sorted().flatMap { index.ending($0, at: files[$0].map { max($0.modified, 1) - 1 } ?? now) }
         let shared = text.own.filter(\.fitsRecord).suffix(Self.linesMax)
-        let orphans = (text.copied + text.ended).filter { book.listed[$0] == nil && $0.fitsRecord }
-        let hasRoom = book.listed.values.reduce(0) { $0 + $1.count } < Self.listingsMax
-        for entry in Set(shared).subtracting(book.revoked) where book.listed[entry]?.contains(file) != true {
-            if hasRoom || !book.isRevoked(entry) { changes.append(OwnerRecords.list(entry, in: file, isListed: true)) }
+        let orphans = (text.copied + text.ended).filter { index.listed[$0] == nil && $0.fitsRecord }
+        let hasRoom = index.listed.values.reduce(0) { $0 + $1.count } < Self.listingsMax
+        for entry in Set(shared).subtracting(index.revoked) where index.listed[entry]?.contains(file) != true {
+            if hasRoom || !index.isRevoked(entry) { changes.append(OwnerRecords.list(entry, in: file, isListed: true)) }
         }
-        changes += Set(orphans).subtracting(book.revoked).map { OwnerRecords.list($0, in: Self.unknownFile, isListed: true) }
+        changes += Set(orphans).subtracting(index.revoked).map { OwnerRecords.list($0, in: Self.unknownFile, isListed: true) }
         for entry in lines.union(text.withdrawn).subtracting(own) {
-            let listers = (book.listed[entry] ?? []).filter { $0 == file || $0 == Self.unknownFile || text.withdrawn.contains(entry) }
+            let listers = (index.listed[entry] ?? []).filter { $0 == file || $0 == Self.unknownFile || text.withdrawn.contains(entry) }
             changes += listers.map { OwnerRecords.list(entry, in: $0, isListed: false) }
         }
         lines = Set(shared)
@@ -70,17 +71,17 @@ public struct FileImport: Equatable {
     }
 
     /// The invites that the records lack.
-    public static func invites(_ files: [String: Invited], _ book: OwnerBook) -> [RecordChange] {
+    public static func invites(_ files: [String: Invited], _ index: UserIndex) -> [RecordChange] {
         var changes: [RecordChange] = []
         for (name, file) in files {
-            let ids = Set(file.ids).filter { book.invites[$0] == nil && User.Invite.isValid(id: $0, of: name) }
+            let ids = Set(file.ids).filter { index.invites[$0] == nil && User.Invite.isValid(id: $0, of: name) }
             if ids.isEmpty { continue }
-            let ending = book.endings[name]
+            let ending = index.endings[name]
             // An ending also covers the earlier invites in another node's files.
-            let known = ending.flatMap { $0.time >= file.modified ? $0.user : nil } ?? book.users(named: name).first?.id
+            let known = ending.flatMap { $0.time >= file.modified ? $0.user : nil } ?? index.users(named: name).first?.id
             // Every node that imports this name arrives at the same user.
             var id = known ?? TokenDigest.id(Array("imported \(name)".utf8))
-            while known == nil, book.ended.contains(id) { id &+= 1 }
+            while known == nil, index.ended.contains(id) { id &+= 1 }
             if known == nil { changes.append(OwnerRecords.create(User(id: id, name: name, created: 0))) }
             changes += ids.map { OwnerRecords.add(User.Invite(id: $0, expiry: nil, isOldKind: true), to: id) }
         }

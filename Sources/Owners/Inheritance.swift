@@ -5,20 +5,20 @@ public import PikoServerSettings
 
 /// The names that must stay free until the operator removes such a setting (rule 6 of docs/access.md).
 public struct Inheritance {
-    private let book: OwnerBook
+    private let index: UserIndex
     /// What names a word, and what covers all words with a prefix.
     private var words: [String: String]
     private var prefixes: [String: String]
 
-    public init(_ book: OwnerBook, _ named: OperatorEndpoints) {
-        self.book = book
+    public init(_ index: UserIndex, _ named: OperatorEndpoints) {
+        self.index = index
         words = named.exemptions
         prefixes = named.prefixGifts
         for case (.user(let word), let use) in named.gifts { words[word] = use }
-        for user in book.usersWithReach.compactMap({ book.users[$0] }) {
+        for user in index.usersWithReach.compactMap({ index.users[$0] }) {
             for item in user.reach {
                 let use = "the user \(user.name) has reach to \"\(item)\""
-                if let word = OwnerBook.word(ofReach: item) { words[word] = use }
+                if let word = UserIndex.word(ofReach: item) { words[word] = use }
                 if let prefix = OwnerName.openPrefix(of: item) { prefixes[prefix] = use }
             }
         }
@@ -26,7 +26,7 @@ public struct Inheritance {
 
     /// What a new user of this name would get from another owner, or nil.
     public func ofUser(_ name: String) -> String? {
-        if book.mayHaveFleet(name) { return "a fleet has it until you revoke its enrolment token permanently" }
+        if index.mayHaveFleet(name) { return "a fleet has it until you revoke its enrolment token permanently" }
         if hasHadOwner(name) { return gift(for: name) }
         return coveringPrefixes(of: name).first(where: hasHadOwner).flatMap { prefixes[$0] }
     }
@@ -34,7 +34,7 @@ public struct Inheritance {
     /// The words under which no new fleet may start. One that ends with "*" is a prefix. A fleet may follow a fleet, since both are the
     /// operator's.
     public var closedToFleets: Set<String> {
-        let former = prefixes.isEmpty ? words.keys.filter { book.endings[$0] != nil } : book.endings.keys.filter { gift(for: $0) != nil }
+        let former = prefixes.isEmpty ? words.keys.filter { index.endings[$0] != nil } : index.endings.keys.filter { gift(for: $0) != nil }
         return Set(former + prefixes.keys.filter(hasHadUser).map { $0 + "*" })
     }
 
@@ -42,7 +42,7 @@ public struct Inheritance {
 
     private func coveringPrefixes(of name: String) -> [String] { name.indices.map { String(name[...$0]) }.filter { prefixes[$0] != nil } }
 
-    private func hasHadUser(_ name: String) -> Bool { book.endings[name] != nil || !book.users(named: name).isEmpty }
+    private func hasHadUser(_ name: String) -> Bool { index.endings[name] != nil || !index.users(named: name).isEmpty }
 
-    private func hasHadOwner(_ name: String) -> Bool { hasHadUser(name) || book.hasHadFleet(name) }
+    private func hasHadOwner(_ name: String) -> Bool { hasHadUser(name) || index.hasHadFleet(name) }
 }

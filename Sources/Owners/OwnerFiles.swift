@@ -28,7 +28,7 @@ public struct OwnerFiles {
         return StoredOwners(file?.map ?? RecordMap(), claims: claims, now: now)
     }
 
-    public var book: OwnerBook { owners.book }
+    public var index: UserIndex { owners.index }
 
     /// Changes when `owners` may.
     public var stamps: [FileStamp?] { [RecordFile.name, ClaimFile.name].map { FileStamp(of: "\(files.folder)/\($0)") } }

@@ -64,7 +64,7 @@ enum UserFact: Hashable {
     }
 }
 
-/// Makes the changes that `OwnerBook` reads.
+/// Makes the changes that `UserIndex` reads.
 public enum OwnerRecords {
     public static let kinds: Set<RecordKind> = [.user, .userFact, .fleet, .revocation, .listedRevocation]
     static let yes = Array("true".utf8)

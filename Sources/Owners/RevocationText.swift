@@ -48,9 +48,9 @@ public struct RevocationText {
     public static func copies(of entries: [Revocation]) -> [UInt8] { entries.flatMap { (line($0) + copyMark + "\n").utf8 } }
 
     /// Adds what the records revoke, and removes the copies of withdrawn lines. Returns whether that changed anything.
-    public mutating func copy(from book: OwnerBook) -> Bool {
-        let kept = copied.filter { book.listed[$0]?.isEmpty != true || book.revoked.contains($0) }
-        let missing = book.revocations.subtracting(own + kept + ended).map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map(\.1)
+    public mutating func copy(from index: UserIndex) -> Bool {
+        let kept = copied.filter { index.listed[$0]?.isEmpty != true || index.revoked.contains($0) }
+        let missing = index.revocations.subtracting(own + kept + ended).map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map(\.1)
         defer { (copied, withdrawn) = (kept + missing, []) }
         return kept.count != copied.count || !missing.isEmpty || !withdrawn.isEmpty
     }

@@ -15,7 +15,7 @@ public struct StoredOwners {
     package static let filesKind = RecordKind("node-tenants")
     static let kinds = OwnerRecords.kinds.union([tenantKind, filesKind])
 
-    public let book: OwnerBook
+    public let index: UserIndex
     /// The tenants that are records, the oldest first.
     package let tenants: [TenantConfig]
     private let claims: [Claim]
@@ -28,7 +28,7 @@ public struct StoredOwners {
     }
 
     init(_ map: RecordMap, claims: [Claim]) {
-        (book, self.claims) = (OwnerBook(map), claims)
+        (index, self.claims) = (UserIndex(map), claims)
         let pages = claims.isEmpty ? [] : Set(map.records(of: Self.filesKind).compactMap(\.value))
         inFiles = Set(pages.flatMap { JSONValue(document: $0)?.allMembers ?? [] }.map(\.name))
         let found = map.records(of: Self.tenantKind).compactMap { record -> (created: Int64, config: TenantConfig)? in
@@ -46,11 +46,11 @@ public struct StoredOwners {
     /// What a tenant's file must not take. `valid`: the tenants of files. One whose file is broken keeps its claims.
     package func heldNames(tenants valid: [TenantConfig], recorded: TenantFileLedger, _ config: ServerConfig) -> OwnerMap {
         let scopes = Dictionary((tenants + valid).map { ($0.id, $0.claims.scope) }) { _, last in last }
-        var names = OwnerMap(server: config).with(book.held)
+        var names = OwnerMap(server: config).with(index.held)
         names.configured.insert(Owner(operatorWith: config.proxy.routes, publicURL: ""))
         return names.adding(
             claims.filter { claim in
-                let isKept = recorded.file(ofTenant: claim.tenant) != nil || book.userName(ofEndpoint: claim.endpoint.text) != nil
+                let isKept = recorded.file(ofTenant: claim.tenant) != nil || index.userName(ofEndpoint: claim.endpoint.text) != nil
                 return scopes[claim.tenant]?.permits(claim.name) ?? (isKept || inFiles.contains(claim.tenant))
             })
     }
@@ -58,18 +58,18 @@ public struct StoredOwners {
     /// Whether a new user of this name would get the traffic of someone else's claim. A user with a self-contained invite holds claims by its `sub`.
     public func hasClaim(against name: String) -> Bool {
         let own = TokenDigest.subject(Array(name.utf8))
-        return claims.contains { OwnerName.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !book.ended.contains($0.holder) }
+        return claims.contains { OwnerName.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !index.ended.contains($0.holder) }
     }
 
     /// What a server with this configuration would show as blocked.
     public func conflicts(with config: ServerConfig) -> [String] {
         var whole = TenantSet(config)
         var found = tenants.compactMap { tenant in whole.add(tenant, "the stored tenant \(tenant.id) is blocked")?.message }
-        let names = whole.owners.with(book.held)
+        let names = whole.owners.with(index.held)
         let named = OperatorEndpoints(config)
         found += names.contestedHosts
-        found += book.sortedUsers.compactMap { user in book.conflict(of: user, names, named).map { "user \(user.name): \($0)" } }
-        let policy = ClaimPolicy(whole.config).with(book.held)
+        found += index.sortedUsers.compactMap { user in index.conflict(of: user, names, named).map { "user \(user.name): \($0)" } }
+        let policy = ClaimPolicy(whole.config).with(index.held)
         for claim in claims {
             guard let reason = policy.objection(to: claim.name, of: claim.endpoint.text, isNew: false) else { continue }
             let refusal = ClaimRefusal(reason, claim.name).message

@@ -75,7 +75,7 @@ final class Node {
         usedEnrolments: fleet.enrolments)
     private lazy var absent = AbsentTenants(
         parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, formers: formers,
-        claims: { [leases] in Array(leases.store.book.records.values) }, endAgents: { [leases] in leases.disconnect($0) })
+        claims: { [leases] in Array(leases.store.index.records.values) }, endAgents: { [leases] in leases.disconnect($0) })
     private lazy var guards = GuardTable(
         parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers, absent: absent,
         readiness: readiness)
@@ -100,7 +100,7 @@ final class Node {
             parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, ledger: ledger, disconnects: disconnects,
             cluster: currentCluster),
         PortLender(parts, lifecycle: lifecycle, registry: registry, counters: counters) { [leases] in
-            leases.store.book[.udpPort($0)]?.endpoint.text
+            leases.store.index[.udpPort($0)]?.endpoint.text
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle, sheets: sheets),
@@ -230,7 +230,7 @@ final class Node {
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
         leases.hasEndedTenant = { [unowned self] in TenantClaimTags(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
         leases.tenantNames = { [unowned self] in tenants.recordedNames }
-        tenants.claims = { [unowned self] in Array(leases.store.book.records.values) }
+        tenants.claims = { [unowned self] in Array(leases.store.index.records.values) }
         tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, succeeded: $1) }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }

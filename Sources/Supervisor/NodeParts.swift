@@ -31,7 +31,7 @@ final class NodeParts {
     /// The node's new address, until `node.yaml` has it.
     var unsavedMove: AddressMove?
     /// The fleet keeps it current.
-    var aliases = AliasBook()
+    var aliases = AliasIndex()
     /// A feature sets these two through `FeatureParts`.
     var audited: (AuditEntry, Caller) -> Void = { _, _ in }
     var deviceRemoved: (_ endpoint: String, _ lastServed: UInt64) -> Void = { _, _ in }

@@ -15,7 +15,7 @@ private let start: UInt64 = 1_800_000_000_000
 private let day: UInt64 = 86_400_000
 private let shop = ClaimName.host("shop.example.com")
 
-extension ClaimBook {
+extension ClaimIndex {
     /// The granted names, or the reason for the refusal.
     fileprivate mutating func claim(
         _ offer: String, _ endpoint: String, holder: UInt64 = 1, countMax: Int = 10, rules: Rules = Rules(),
@@ -61,92 +61,92 @@ private func claim(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
     }
 
     @Test func anOfferIsGrantedWholeOrNotAtAll() {
-        var book = ClaimBook()
-        #expect(book.claim("host=shop.example.com", "a") == "shop.example.com")
-        #expect(book.claim("host=new.example.com,host=SHOP.example.com", "b") == "taken")
-        #expect(book.claim("host=new.example.com,port=80", "b") == "notOffered")
-        #expect(book.claim("host=new.example.com", String(repeating: "e", count: 200)) == "tooLong")
-        #expect(book.records.count == 1)
+        var index = ClaimIndex()
+        #expect(index.claim("host=shop.example.com", "a") == "shop.example.com")
+        #expect(index.claim("host=new.example.com,host=SHOP.example.com", "b") == "taken")
+        #expect(index.claim("host=new.example.com,port=80", "b") == "notOffered")
+        #expect(index.claim("host=new.example.com", String(repeating: "e", count: 200)) == "tooLong")
+        #expect(index.records.count == 1)
     }
 
     @Test func aBlockerStopsOnlyNewClaims() {
-        var book = ClaimBook()
-        let port = book.claim("port=any", "a")
-        #expect(book.claim("port=any", "a", countMax: 0, blocker: .joining) == port)
-        #expect(book.claim("port=any", "b", blocker: .joining) == "joining")
+        var index = ClaimIndex()
+        let port = index.claim("port=any", "a")
+        #expect(index.claim("port=any", "a", countMax: 0, blocker: .joining) == port)
+        #expect(index.claim("port=any", "b", blocker: .joining) == "joining")
     }
 
     @Test func anyPortIsSteadyAndRunsOut() {
-        var (book, other) = (ClaimBook(), ClaimBook())
-        let ports = ["a", "b", "c"].map { book.claim("port=any", $0) }
+        var (index, other) = (ClaimIndex(), ClaimIndex())
+        let ports = ["a", "b", "c"].map { index.claim("port=any", $0) }
         #expect(Set(ports) == ["100", "101", "102"] && other.claim("port=any", "a") == ports[0])
-        #expect(book.claim("port=any", "b", now: start + day) == ports[1])
-        #expect(book.claim("port=any", "d") == "noFreePort")
+        #expect(index.claim("port=any", "b", now: start + day) == ports[1])
+        #expect(index.claim("port=any", "d") == "noFreePort")
     }
 
     @Test func limits() {
-        var book = ClaimBook(countMax: 4)
-        #expect(book.claim("host=a.b,host=b.b,host=c.b", "t/a", countMax: 2) == "tokenLimit")
-        #expect(book.claim("host=a.b,host=b.b", "t/a", countMax: 2) == "a.b b.b")
-        #expect(book.claim("host=c.b", "t/b", countMax: 2) == "tokenLimit")
-        #expect(book.claim("host=c.b", "t/b", holder: 2, rules: Rules(countMax: 2)) == "tenantLimit")
-        #expect(book.claim("host=c.b", "u/b", countMax: 2) == "c.b")
-        _ = book.release(.host("a.b"), now: start)
-        #expect(book.claim("host=d.b", "t/b", countMax: 2) == "d.b")
-        #expect(book.claim("host=e.b", "v/b") == "e.b")
-        #expect(book.claim("host=f.b", "v/b") == "full")
+        var index = ClaimIndex(countMax: 4)
+        #expect(index.claim("host=a.b,host=b.b,host=c.b", "t/a", countMax: 2) == "tokenLimit")
+        #expect(index.claim("host=a.b,host=b.b", "t/a", countMax: 2) == "a.b b.b")
+        #expect(index.claim("host=c.b", "t/b", countMax: 2) == "tokenLimit")
+        #expect(index.claim("host=c.b", "t/b", holder: 2, rules: Rules(countMax: 2)) == "tenantLimit")
+        #expect(index.claim("host=c.b", "u/b", countMax: 2) == "c.b")
+        _ = index.release(.host("a.b"), now: start)
+        #expect(index.claim("host=d.b", "t/b", countMax: 2) == "d.b")
+        #expect(index.claim("host=e.b", "v/b") == "e.b")
+        #expect(index.claim("host=f.b", "v/b") == "full")
     }
 
     /// Each limit is 3 in turn, and the others are far away.
     @Test(arguments: ["tokenLimit", "tenantLimit", "full"], [[4], [2, 2], [1, 3], [3, 1], [1, 1, 1, 1]])
     func aLimitHoldsInOneOfferAndInPieces(limit: String, pieces: [Int]) {
-        var book = ClaimBook(countMax: limit == "full" ? 3 : 100)
+        var index = ClaimIndex(countMax: limit == "full" ? 3 : 100)
         let rules = Rules(countMax: limit == "tenantLimit" ? 3 : 100)
         var answers: [String] = []
         for (piece, size) in pieces.enumerated() {
             let hosts = (0..<size).map { "host=h\(piece)-\($0).b" }.joined(separator: ",")
-            answers.append(book.claim(hosts, "t/e\(piece)", countMax: limit == "tokenLimit" ? 3 : 100, rules: rules))
+            answers.append(index.claim(hosts, "t/e\(piece)", countMax: limit == "tokenLimit" ? 3 : 100, rules: rules))
         }
         #expect(answers.firstIndex(of: limit) == pieces.count - 1)
-        #expect(book.records.count == pieces.dropLast().reduce(0, +))
+        #expect(index.records.count == pieces.dropLast().reduce(0, +))
     }
 
     @Test func releasedNamesGiveWayToNewOnes() {
-        var book = ClaimBook(countMax: 4)
-        _ = book.claim("host=shop.example.com", "a")
+        var index = ClaimIndex(countMax: 4)
+        _ = index.claim("host=shop.example.com", "a")
         for number in 0..<50 {
-            _ = book.claim("host=pr\(number).b", "t/a", now: start + UInt64(number))
-            let released = book.release(.host("pr\(number).b"), now: start + UInt64(number))
+            _ = index.claim("host=pr\(number).b", "t/a", now: start + UInt64(number))
+            let released = index.release(.host("pr\(number).b"), now: start + UInt64(number))
             #expect(released != nil)
         }
-        #expect(book.records.count == 8)
-        #expect(book[shop] != nil && book.records[.host("pr48.b")] != nil)
+        #expect(index.records.count == 8)
+        #expect(index[shop] != nil && index.records[.host("pr48.b")] != nil)
     }
 
     @Test func aNameIsHeldForSevenDaysAfterItsLastUse() {
-        var book = ClaimBook()
-        _ = book.claim("host=shop.example.com", "a")
-        let first = book.records[shop]!
-        book.renew(shop, now: start + 60_000)
-        #expect(book.takeChanges().count == 1)
-        book.renew(shop, now: start + 3 * day)
-        book.expire(now: start + 10 * day)
-        #expect(book.claim("host=shop.example.com", "b", now: start + 10 * day) == "taken")
-        book.expire(now: start + 10 * day + 3_600_000)
-        #expect(book.claim("host=shop.example.com", "b", now: start + 11 * day) == "shop.example.com")
-        book.merge(first, now: start + 11 * day)
-        #expect(book[shop]?.endpoint.text == "b")
+        var index = ClaimIndex()
+        _ = index.claim("host=shop.example.com", "a")
+        let first = index.records[shop]!
+        index.renew(shop, now: start + 60_000)
+        #expect(index.takeChanges().count == 1)
+        index.renew(shop, now: start + 3 * day)
+        index.expire(now: start + 10 * day)
+        #expect(index.claim("host=shop.example.com", "b", now: start + 10 * day) == "taken")
+        index.expire(now: start + 10 * day + 3_600_000)
+        #expect(index.claim("host=shop.example.com", "b", now: start + 11 * day) == "shop.example.com")
+        index.merge(first, now: start + 11 * day)
+        #expect(index[shop]?.endpoint.text == "b")
     }
 
     @Test func anOldCopyDoesNotUndoARelease() {
-        var book = ClaimBook()
-        _ = book.claim("host=shop.example.com", "a")
-        let first = book.records[shop]!
-        #expect(book.release(shop, now: start + day) == first)
-        book.merge(first, now: start + day)
-        #expect(book[shop] == nil && book.takeChanges().map(\.isLoss) == [false, true])
-        _ = book.claim("host=shop.example.com", "b", now: start + 2 * day)
-        book.merge(first, now: start + 2 * day)
-        #expect(book[shop]?.endpoint.text == "b")
+        var index = ClaimIndex()
+        _ = index.claim("host=shop.example.com", "a")
+        let first = index.records[shop]!
+        #expect(index.release(shop, now: start + day) == first)
+        index.merge(first, now: start + day)
+        #expect(index[shop] == nil && index.takeChanges().map(\.isLoss) == [false, true])
+        _ = index.claim("host=shop.example.com", "b", now: start + 2 * day)
+        index.merge(first, now: start + 2 * day)
+        #expect(index[shop]?.endpoint.text == "b")
     }
 }

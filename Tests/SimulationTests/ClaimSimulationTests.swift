@@ -26,7 +26,7 @@ private final class ClaimScenario {
     private let seed: UInt64
     private let cluster: SimulatedCluster
     private let count: Int
-    private var books: [ClaimBook]
+    private var indexes: [ClaimIndex]
     private var agents: [Agent] = []
     private var grants: [Claim] = []
     /// The owners on which all nodes have agreed. Only a release may change them.
@@ -42,7 +42,7 @@ private final class ClaimScenario {
         cluster = SimulatedCluster(configuration: configuration, seed: seed)
         cluster.conditions.loss = 50
         count = 3 + Int(seed % 3)
-        books = Array(repeating: ClaimBook(), count: count)
+        indexes = Array(repeating: ClaimIndex(), count: count)
         cluster.observer = { [unowned self] node, change in
             if case .endpoint(_, let text, 1) = change, case .claim(let claim)? = GossipNote(text) { heard.append((node, claim)) }
         }
@@ -55,31 +55,31 @@ private final class ClaimScenario {
 
     /// A node starts from what it has stored.
     private func start(_ node: Int) {
-        let stored = books[node].records.values.map(\.text).sorted()
-        books[node] = ClaimBook()
+        let stored = indexes[node].records.values.map(\.text).sorted()
+        indexes[node] = ClaimIndex()
         agents.removeAll { $0.node == node }
         starts += 1
         cluster.start(node, id: "n\(node)", incarnation: starts, join: Array(0..<count))
-        for claim in stored.compactMap(Claim.init(text:)) { books[node].merge(claim, now: now(node)) }
+        for claim in stored.compactMap(Claim.init(text:)) { indexes[node].merge(claim, now: now(node)) }
         publish(node)
     }
 
     private func publish(_ node: Int) {
-        for change in books[node].takeChanges() {
+        for change in indexes[node].takeChanges() {
             if let new = change.new { cluster.handle(node, .setEndpoint(GossipNote.claim(new).text, count: 1)) }
             if let old = change.old { cluster.handle(node, .setEndpoint(GossipNote.claim(old).text, count: 0)) }
             guard change.isLoss else { continue }
             losses += 1
             agents.removeAll { $0.node == node && $0.name == change.name && $0.endpoint != change.owner }
         }
-        for (name, owner) in settled { #expect(books[node][name]?.endpoint == owner, "seed \(seed): \(name) changed hands") }
+        for (name, owner) in settled { #expect(indexes[node][name]?.endpoint == owner, "seed \(seed): \(name) changed hands") }
     }
 
     private func run(tenths: Int) {
         for _ in 0..<tenths {
             cluster.run(for: .milliseconds(100))
             for (node, claim) in exchange(&heard, with: []) {
-                books[node].merge(claim, now: now(node))
+                indexes[node].merge(claim, now: now(node))
                 publish(node)
             }
         }
@@ -89,8 +89,8 @@ private final class ClaimScenario {
         let endpoint = "\(cluster.random.chance(500) ? "a" : "b")/e\(cluster.random.below(3))"
         let texts = ["host=h\(cluster.random.below(6)).test", "port=\(100 + cluster.random.below(6))", "port=any"]
         let request = TunnelOffer(EndpointOffer(texts[cluster.random.below(3)])!, countMax: 100, ports: [1...65_535])
-        for claim in (try? books[node].decide(request, of: endpoint, rules: TenantRules(), blocker: nil, now: now(node))) ?? [] {
-            books[node].merge(claim, now: now(node))
+        for claim in (try? indexes[node].decide(request, of: endpoint, rules: TenantRules(), blocker: nil, now: now(node))) ?? [] {
+            indexes[node].merge(claim, now: now(node))
             grants.append(claim)
             agents.append(Agent(node: node, endpoint: claim.endpoint, name: claim.name))
         }
@@ -98,11 +98,11 @@ private final class ClaimScenario {
     }
 
     private func release(at node: Int) {
-        let names = books[node].records.keys.sorted()
+        let names = indexes[node].records.keys.sorted()
         guard !names.isEmpty else { return }
         let name = names[cluster.random.below(names.count)]
         settled[name] = nil
-        _ = books[node].release(name, now: now(node))
+        _ = indexes[node].release(name, now: now(node))
         publish(node)
     }
 
@@ -122,18 +122,18 @@ private final class ClaimScenario {
         }
         if cluster.random.chance(300) { for node in 0..<count { start(node) } }
         cluster.heal()
-        for _ in 0..<120 where books.contains(where: { $0.records != books[0].records }) { run(tenths: 5) }
+        for _ in 0..<120 where indexes.contains(where: { $0.records != indexes[0].records }) { run(tenths: 5) }
         check()
     }
 
     private func check() {
-        #expect(books.allSatisfy { $0.records == books[0].records }, "seed \(seed): the nodes disagree")
-        for agent in agents { #expect(books[0][agent.name]?.endpoint == agent.endpoint, "seed \(seed): a loser was not told") }
-        for claim in books[0].records.values {
+        #expect(indexes.allSatisfy { $0.records == indexes[0].records }, "seed \(seed): the nodes disagree")
+        for agent in agents { #expect(indexes[0][agent.name]?.endpoint == agent.endpoint, "seed \(seed): a loser was not told") }
+        for claim in indexes[0].records.values {
             let rivals = grants.filter { $0.name == claim.name && $0.round >= claim.round }
             #expect(claim.granted == rivals.map(\.granted).min(), "seed \(seed): the older claim of \(claim.name) lost")
             #expect(TenantRules().objection(to: claim.name, of: claim.endpoint.text, isNew: false) == nil)
-            settled[claim.name] = books[0][claim.name]?.endpoint
+            settled[claim.name] = indexes[0][claim.name]?.endpoint
         }
     }
 }

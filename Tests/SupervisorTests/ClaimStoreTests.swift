@@ -54,7 +54,7 @@ private final class NoSink: LogSink {
                 claim.isReleased = true
                 store.merge([claim])
             } else {
-                store.change { book, now in _ = book.release(claim.name, now: now) }
+                store.change { index, now in _ = index.release(claim.name, now: now) }
             }
             let releases = try saved().map(\.isReleased)
             #expect(releases == [true])

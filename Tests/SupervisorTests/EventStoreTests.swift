@@ -83,29 +83,29 @@ import Testing
     }
 
     @Test func anOldCopyOpensNothingAgain() throws {
-        let book = ConditionBook()
+        let conditions = ConditionTable()
         let key = Condition.Key(.outage, "web")
-        book.begin(key, Condition(since: start), at: start)
-        let old = try #require(book[key])
+        conditions.begin(key, Condition(since: start), at: start)
+        let old = try #require(conditions[key])
         // This node's clock is behind.
-        book.close(key, since: start - .seconds(9), at: start - .seconds(9))
-        book.merge(key, old)
-        #expect(!book.isOpen(.outage, "web"))
+        conditions.close(key, since: start - .seconds(9), at: start - .seconds(9))
+        conditions.merge(key, old)
+        #expect(!conditions.isOpen(.outage, "web"))
     }
 
-    @Test func aFullBookEvictsTheOldest() {
-        let book = ConditionBook(countMax: 100)
+    @Test func aFullTableEvictsTheOldest() {
+        let conditions = ConditionTable(countMax: 100)
         for number in 0..<500 {
             let now = start + .seconds(number)
-            book.write(Condition.Key(.outage, "\(number)"), Condition(share: "loud/", since: now), at: now)
+            conditions.write(Condition.Key(.outage, "\(number)"), Condition(share: "loud/", since: now), at: now)
         }
-        #expect((0..<500).filter { book.isOpen(.outage, "\($0)") } == Array(500 - book.count..<500))
+        #expect((0..<500).filter { conditions.isOpen(.outage, "\($0)") } == Array(500 - conditions.count..<500))
     }
 
     @Test func anOwnerWithManyNamesTakesNobodysPlace() {
-        let book = ConditionBook(countMax: 100)
-        book.write(Condition.Key(.outage, "web"), Condition(share: "quiet/", since: start), at: start)
-        for number in 0..<500 { book.write(Condition.Key(.outage, "\(number)"), Condition(share: "loud/", since: start), at: start) }
-        #expect(book.count <= 100 && book.dropped > 400 && book.isOpen(.outage, "web"))
+        let conditions = ConditionTable(countMax: 100)
+        conditions.write(Condition.Key(.outage, "web"), Condition(share: "quiet/", since: start), at: start)
+        for number in 0..<500 { conditions.write(Condition.Key(.outage, "\(number)"), Condition(share: "loud/", since: start), at: start) }
+        #expect(conditions.count <= 100 && conditions.dropped > 400 && conditions.isOpen(.outage, "web"))
     }
 }

@@ -19,13 +19,13 @@ private final class World: EndpointDirectory {
     var holders = ["a"]
     var ignores = false
     var now = UnixTime(seconds: 1_000_000)
-    let book = ConditionBook()
-    lazy var outages = OutageWatch(book, facts: self)
-    lazy var services = ServiceWatch(book, facts: self)
-    lazy var history = ProblemHistory(book, facts: self)
-    lazy var tokens = TokenWatch(book, facts: self)
-    lazy var removals = RemovalWatch(book, facts: self)
-    lazy var outbox = Outbox(book)
+    let conditions = ConditionTable()
+    lazy var outages = OutageWatch(conditions, facts: self)
+    lazy var services = ServiceWatch(conditions, facts: self)
+    lazy var history = ProblemHistory(conditions, facts: self)
+    lazy var tokens = TokenWatch(conditions, facts: self)
+    lazy var removals = RemovalWatch(conditions, facts: self)
+    lazy var outbox = Outbox(conditions)
 
     init() {
         outbox.isFlapping = outages.isFlapping
@@ -60,7 +60,7 @@ private final class World: EndpointDirectory {
     }
 
     var events: [EventDocument] {
-        let stored = EventLines(bytes: book.newEvents.flatMap { $0 })
+        let stored = EventLines(bytes: conditions.newEvents.flatMap { $0 })
         return stored.lines.compactMap(stored.event)
     }
 
@@ -108,7 +108,7 @@ private final class World: EndpointDirectory {
             world.history.note(problem, from: "v", at: world.now)
             for number in 0..<20 { world.services.add(Self.bad, of: "pump-\(number)", from: "v") }
         }
-        #expect(world.book.openKeys(.failing).count == 20)
+        #expect(world.conditions.openKeys(.failing).count == 20)
         let counts = world.outbox.waiting.compactMap { JSONValue(document: Array($0.value.text.utf8))?["data"]?.number("count") }
         #expect(counts == [1])
     }
@@ -156,7 +156,7 @@ private final class World: EndpointDirectory {
         if let end = row.end { world.outages.note(AgentEnd(cause: end, time: world.now), of: "web") }
         world.pass(row.seconds) { world.outages.reviewLostNodes(live: ["v", row.live], isComplete: true, at: world.now) }
         #expect(world.events.last?.cause == row.cause)
-        #expect(world.book[Condition.Key(.outage, "web")]?.since == start)
+        #expect(world.conditions[Condition.Key(.outage, "web")]?.since == start)
         #expect(world.messages == "started")
     }
 }
@@ -369,7 +369,7 @@ private final class World: EndpointDirectory {
         let world = World()
         world.ignores = true
         world.set(.absent, for: 70)
-        if wasDue { world.book.raise(Condition.Key(.outage, "web"), at: world.now) }
+        if wasDue { world.conditions.raise(Condition.Key(.outage, "web"), at: world.now) }
         world.pass(10)
         world.set(.present, for: 70)
         #expect(world.words == "offline online")

@@ -30,9 +30,9 @@ struct StateFormatTests {
 
     @Test func theSizeIsNoEntry() throws {
         let read = try #require(ClaimFile.parse(StateFormat.leases.framing(Array(Self.claim.utf8))))
-        var book = ClaimBook()
-        for claim in read.claims { book.merge(claim, now: 1_800_000_000_000) }
-        #expect(read.damaged == 0 && ClaimFile.body(of: book.records.values) == Array(Self.claim.utf8))
+        var index = ClaimIndex()
+        for claim in read.claims { index.merge(claim, now: 1_800_000_000_000) }
+        #expect(read.damaged == 0 && ClaimFile.body(of: index.records.values) == Array(Self.claim.utf8))
         var (page, owners) = (InventoryPage(), TenantFileLedger())
         let (damaged, isComplete) = (
             page.merge(stored: StateFormat.devices(0).framing([])), owners.merge(record: StateFormat.tenantNames.framing([]))

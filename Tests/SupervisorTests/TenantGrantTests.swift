@@ -9,11 +9,11 @@ import Testing
 
 @Suite final class TenantGrantTests {
     private var map = RecordMap()
-    private var book = OwnerBook(RecordMap())
+    private var index = UserIndex(RecordMap())
 
     private func write(_ changes: [RecordChange]) throws {
         try map.apply(changes, as: RecordAuthor(node: "a", run: 1))
-        _ = book.follow(changes.map(\.key), in: map)
+        _ = index.follow(changes.map(\.key), in: map)
     }
 
     /// Without the checks of a node that knows all users and tenants.
@@ -23,19 +23,19 @@ import Testing
         change.reach = reach
         change.email = email
         let invite = OwnerRecords.add(User.Invite(id: "\(name)-1", expiry: nil, isOldKind: false), to: id)
-        try write(book.binding([OwnerRecords.create(user), invite] + change.records(for: user)) { _ in tenantID })
+        try write(index.binding([OwnerRecords.create(user), invite] + change.records(for: user)) { _ in tenantID })
     }
 
     /// As a worker gets it.
     private func access(of id: UInt64) throws -> UserAccess {
-        let access = book.access(of: try #require(book.users[id]))
+        let access = index.access(of: try #require(index.users[id]))
         #expect(UserUpdate(UserUpdate.user(access).text) == .user(access))
         return access
     }
 
     @Test func aStoredReachWithoutATenantsIDGrantsNothing() throws {
         try invite("ada", id: 1, reach: ["acme/web", "bob-db"])
-        #expect(book.users[1]?.reach == ["bob-db"])
+        #expect(index.users[1]?.reach == ["bob-db"])
         #expect(try access(of: 1).tenantReach.grants.isEmpty)
         #expect(try access(of: 1).reachable?.permits(Array("acme/web".utf8)) == false)
     }
@@ -46,10 +46,10 @@ import Testing
         #expect(["first", "second", ""].map { reach.permits(Array("web".utf8), ofTenant: $0) } == [true, false, false])
 
         try write([.end(RecordKey(StoredOwners.tenantKind, "first"))])
-        #expect(book.users[1]?.reach == [])
-        #expect(book.leftovers(of: 1).count == 1)
-        try write(book.leftovers(of: 1))
-        #expect(!book.mayHaveLeftovers(1))
+        #expect(index.users[1]?.reach == [])
+        #expect(index.leftovers(of: 1).count == 1)
+        try write(index.leftovers(of: 1))
+        #expect(!index.mayHaveLeftovers(1))
     }
 
     @Test func anAddressOfTwoUsersCountsForNeither() throws {
@@ -68,11 +68,11 @@ import Testing
     @Test func endedSessionsOutlastTheirUserButNotTheLongestSession() throws {
         try invite("ada", id: 1, reach: [], email: "ada@example.com")
         try invite("bob", id: 2, reach: [], email: "bob@example.com")
-        try write(book.ending("ada", at: 7_000))
-        #expect(book.leftovers(of: 1).isEmpty)
-        #expect(OwnerBook(map).endedSessions.values.map(\.until) == [7])
+        try write(index.ending("ada", at: 7_000))
+        #expect(index.leftovers(of: 1).isEmpty)
+        #expect(UserIndex(map).endedSessions.values.map(\.until) == [7])
 
-        try write(book.ending("bob", at: 91 * 86_400_000))
-        #expect(book.endedSessions.values.map(\.email) == ["bob@example.com"])
+        try write(index.ending("bob", at: 91 * 86_400_000))
+        #expect(index.endedSessions.values.map(\.email) == ["bob@example.com"])
     }
 }

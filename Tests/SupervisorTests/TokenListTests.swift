@@ -59,8 +59,8 @@ import Testing
         let other = TokenRecord(token: token("a", .revoked), tenantID: "other")
         let gone = TokenRecord(token: token("a"), tenantID: "gone")
         let large = TokenRecord(token: token(String(repeating: "a", count: 2_000)), tenantID: "own")
-        let first = TokenBook.Room.inPlaceOf(RecordKey(.tenantToken, "0"))
-        let table: [(stored: [TokenRecord], new: TokenRecord, room: TokenBook.Room)] = [
+        let first = TokenIndex.Room.inPlaceOf(RecordKey(.tenantToken, "0"))
+        let table: [(stored: [TokenRecord], new: TokenRecord, room: TokenIndex.Room)] = [
             ([dead], own, .free),
             ([own, own], own, .full),
             ([dead, own], own, first),
@@ -74,10 +74,10 @@ import Testing
             let changes = row.stored.enumerated().map { RecordChange.set(RecordKey(.tenantToken, "\($0)"), $1.json.documentBytes) }
             var map = RecordMap()
             try map.apply(changes, as: RecordAuthor(node: "a", run: 1))
-            var book = TokenBook()
-            book.limits = TokenBook.Limits(perTenant: 2, shortLivedPerTenant: 1, total: 3, bytes: 2_000)
-            book.follow(changes.map(\.key), in: map)
-            let room = book.room(for: row.new, isDead: { $0.token.state == .revoked }, isGone: { $0.id == "gone" })
+            var tokenIndex = TokenIndex()
+            tokenIndex.limits = TokenIndex.Limits(perTenant: 2, shortLivedPerTenant: 1, total: 3, bytes: 2_000)
+            tokenIndex.follow(changes.map(\.key), in: map)
+            let room = tokenIndex.room(for: row.new, isDead: { $0.token.state == .revoked }, isGone: { $0.id == "gone" })
             #expect(room == row.room, "row \(index)")
         }
     }

@@ -13,7 +13,7 @@ struct UserClaimsTests {
 
     @Test(arguments: prefixes, prefixes)
     func aClaimPassesOnlyToTheSameSubjectOfTheSameTenant(owner: String, rival: String) {
-        let rules = UserClaims(owners: OwnerBook(RecordMap()))
+        let rules = UserClaims(owners: UserIndex(RecordMap()))
         let claim = Claim(name: .host("shop.test"), endpoint: owner + "web", holder: 7, round: 0, granted: 0, heldUntil: 0)
         let endpoint = rival + "next"
         #expect(rules.isOwn(claim, holder: 7, subject: 7, endpoint: endpoint) == (owner == rival))

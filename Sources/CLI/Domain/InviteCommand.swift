@@ -176,7 +176,7 @@ struct InviteCommand {
         let ids = answer == nil ? try stored.revoke() : answer?.endedInvites ?? []
         try stored.checkRecord()
         // The user may have ended earlier, at another node or without root.
-        let ended = ids + stored.files.locking { stored.files.book.revoked.filter { $0.part == .id }.map(\.value) }
+        let ended = ids + stored.files.locking { stored.files.index.revoked.filter { $0.part == .id }.map(\.value) }
         let isRoot = ProgramEnvironment.userIdentifier == 0
         let hadKey = try SSHAccess.remove(ids: (isRoot ? ended : ids).filter { $0.hasPrefix(name + InviteOrder.sshMark) })
         // The record goes last, so that the command can be repeated after a failure.

@@ -21,12 +21,12 @@ struct InviteFiles {
     func invite(_ order: InviteOrder, _ old: InviteOrder.OldTerms) throws(CommandFailure) -> InviteToken {
         try files.locking { () throws(CommandFailure) in
             let owners = files.owners
-            let held = owners.book.held
+            let held = owners.index.held
             guard !terms.reserves(name) && !held.contains(.fleet(name)) && !owners.hasClaim(against: name) || held.contains(.user(name))
             else {
                 throw CommandFailure("piko: \(name) is in use by a route, a rule, a fleet, a claim or forward_auth; choose another name")
             }
-            if !held.contains(.user(name)), let use = Inheritance(owners.book, OperatorEndpoints(ServerConfig())).ofUser(name) {
+            if !held.contains(.user(name)), let use = Inheritance(owners.index, OperatorEndpoints(ServerConfig())).ofUser(name) {
                 throw CommandFailure("piko: \(name) is in use: \(VisibleText.escaping(use)); choose another name")
             }
             do throws(Refusal) {
@@ -42,7 +42,7 @@ struct InviteFiles {
     /// Returns the IDs that it has revoked.
     func revoke() throws(CommandFailure) -> [String] {
         try files.locking { () throws(CommandFailure) in
-            let ids = Set(try recorded().ids + files.book.users(named: name).flatMap(\.invites).map(\.id)).sorted()
+            let ids = Set(try recorded().ids + files.index.users(named: name).flatMap(\.invites).map(\.id)).sorted()
             if ids.isEmpty { return [] }
             do throws(ConfigError) {
                 try OwnerFiles.editRevocations(at: terms.revocationFile) { list in

@@ -6,7 +6,7 @@ import PikoReactor
 
 /// What the file holds.
 struct ConditionFile: StoreSnapshot {
-    var tables: [Condition.Topic: ConditionBook.Table]
+    var tables: [Condition.Topic: ConditionTable.Table]
     var watched: WatchedTime
 
     static func path(in folder: String) -> String { folder + "/conditions1" }
@@ -21,7 +21,7 @@ struct ConditionFile: StoreSnapshot {
     }
 
     /// Takes what it can read. Returns false if the file is damaged.
-    static func read(in folder: String, into book: ConditionBook, _ watched: inout WatchedTime) -> Bool {
+    static func read(in folder: String, into conditions: ConditionTable, _ watched: inout WatchedTime) -> Bool {
         guard FileStamp(of: path(in: folder)) != nil else { return true }
         guard let bytes = try? FileContents.readFile(path(in: folder), bytesMax: 32 << 20) else {
             FileContents.keepDamaged(path(in: folder))
@@ -34,7 +34,7 @@ struct ConditionFile: StoreSnapshot {
                 continue
             }
             if let periods = json["watched"] { watched.add(periods) }
-            if let (key, condition) = Condition.read(json) { book.merge(key, condition) }
+            if let (key, condition) = Condition.read(json) { conditions.merge(key, condition) }
         }
         return isWhole
     }

@@ -63,17 +63,17 @@ final class NodeEndpointDirectory: EndpointDirectory {
 
     func share(of endpoint: String) -> String { EventShare.name(of: owners.names.owner(ofEndpoint: endpoint)) }
 
-    func user(of endpoint: String) -> String? { owners.book.userName(ofEndpoint: endpoint) }
+    func user(of endpoint: String) -> String? { owners.index.userName(ofEndpoint: endpoint) }
 
     func lockout(of endpoint: String) -> OutageCause? {
         guard let word = OwnerName.firstWord(of: endpoint) else {
             let tenant = NameSearch.tenant(endpoint)
             return suspended.contains(tenant) ? .suspended : removed.contains(tenant) ? .revoked : nil
         }
-        let users = owners.book.users(named: word)
+        let users = owners.index.users(named: word)
         if users.contains(where: \.isSuspended) { return .suspended }
         // Later, the operator or a fleet may use the name.
-        let hasJustEnded = owners.book.endings[word].map { $0.time / 1_000 + 120 > StateFolder.now } ?? false
+        let hasJustEnded = owners.index.endings[word].map { $0.time / 1_000 + 120 > StateFolder.now } ?? false
         return users.isEmpty && hasJustEnded ? .revoked : nil
     }
 

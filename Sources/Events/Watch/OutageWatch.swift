@@ -37,7 +37,7 @@ extension OutageCause {
 }
 
 final class OutageWatch {
-    /// A difference between the routes and the book.
+    /// A difference between the routes and the table.
     private struct Change {
         let isLoss: Bool
         let since: UnixTime
@@ -51,7 +51,7 @@ final class OutageWatch {
         var length = Duration.zero
     }
 
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private let facts: any EndpointDirectory
     private var unchecked: ArraySlice<String> = []
     private var changes: [ExactName: Change] = [:]
@@ -85,8 +85,8 @@ final class OutageWatch {
     private static let uncheckedMax = 131_072
     private static let changesMax = 24_000
 
-    init(_ book: ConditionBook, facts: any EndpointDirectory) {
-        self.book = book
+    init(_ conditions: ConditionTable, facts: any EndpointDirectory) {
+        self.conditions = conditions
         self.facts = facts
     }
 
@@ -115,8 +115,8 @@ final class OutageWatch {
 
     /// Returns false if the endpoint has no outage that explains them.
     func count(failures: UInt64, of endpoint: String, at now: UnixTime) -> Bool {
-        if book.isOpen(.outage, endpoint) {
-            book.update(Condition.Key(.outage, endpoint), at: now) { $0.failedRequests &+= failures }
+        if conditions.isOpen(.outage, endpoint) {
+            conditions.update(Condition.Key(.outage, endpoint), at: now) { $0.failedRequests &+= failures }
             return true
         }
         guard changes[endpoint]?.isLoss == true else { return false }
@@ -147,11 +147,11 @@ final class OutageWatch {
     private func compare(_ endpoint: String, at now: UnixTime) {
         let presence = facts.presence(of: endpoint)
         let isLoss = presence != .present
-        let known = book[Condition.Key(.outage, endpoint)]
+        let known = conditions[Condition.Key(.outage, endpoint)]
         // The recorder may have an outage that this node has not heard of yet.
         if !isLoss, let change = changes[endpoint], change.isLoss, now - change.since >= Self.countTime { needsCounts = true }
-        // A crowded book may have dropped the endpoint, which is then not new.
-        if known?.isOpen == isLoss || known == nil && !isLoss && book.isCrowded(for: facts.share(of: endpoint)) {
+        // A crowded table may have dropped the endpoint, which is then not new.
+        if known?.isOpen == isLoss || known == nil && !isLoss && conditions.isCrowded(for: facts.share(of: endpoint)) {
             changes[endpoint] = nil
             return
         }
@@ -178,55 +178,56 @@ final class OutageWatch {
         var state = Condition(share: facts.share(of: endpoint), since: change.since, isOpen: change.isLoss)
         if isSteady(key, at: change.since) { gaps[key] = nil }
         guard change.isLoss else {
-            if let outage = book[key], OutageCause(rawValue: outage.cause)?.isLockout != true {
+            if let outage = conditions[key], OutageCause(rawValue: outage.cause)?.isLockout != true {
                 gaps[key, default: Gaps()].count += 1
                 gaps[key, default: Gaps()].length += change.since - outage.since
             }
             state.text = "an agent has connected"
-            return book[key] == nil ? book.begin(key, state, at: now) : book.close(key, since: change.since, at: now)
+            return conditions[key] == nil ? conditions.begin(key, state, at: now) : conditions.close(key, since: change.since, at: now)
         }
         var end = AgentEnd(cause: .unknown, time: now)
         if let last = ends.removeValue(forKey: ExactName(endpoint)), change.since - last.time < .seconds(30) { end = last }
         end.cause = facts.lockout(of: endpoint) ?? end.cause
         // A revoked owner has already lost the name.
-        if end.cause == .revoked, let known = book[key] { state.share = known.share }
+        if end.cause == .revoked, let known = conditions[key] { state.share = known.share }
         state.cause = end.cause.rawValue
         state.text = end.text
         if case .alone(let node) = vantage, end.cause == .nodeLost || end.cause == .unknown {
             state.text = Self.text(seenOnlyBy: node)
         }
         state.failedRequests = change.failedRequests
-        book.begin(key, state, at: now)
+        conditions.begin(key, state, at: now)
     }
 
     private static func text(seenOnlyBy node: String) -> String { "unreachable from node \(node), which has lost all other nodes" }
 
     private func isSteady(_ key: Condition.Key, at time: UnixTime) -> Bool {
-        guard let state = book[key] else { return true }
+        guard let state = conditions[key] else { return true }
         return !state.isOpen && time - state.since >= Self.alertAfter
     }
 
     private func raise(_ key: Condition.Key, at now: UnixTime) {
         if let earlier = gaps[key] {
             let length = Diagnosis.span(UInt64(clamping: earlier.length.components.seconds))
-            book.update(key, at: now) { $0.text += "; it comes and goes, and was already offline for \(length)" }
+            conditions.update(key, at: now) { $0.text += "; it comes and goes, and was already offline for \(length)" }
         }
-        book.raise(key, at: now)
+        conditions.raise(key, at: now)
     }
 
     /// If no agent returns after a suspension, an outage begins.
     private func reviewSuspensions(at now: UnixTime) {
         let earlier = exchange(&resumed, with: [:])
         let suspended = OutageCause.suspended.rawValue
-        for (key, outage) in book.all(.outage) where outage.isOpen && outage.cause == suspended && facts.lockout(of: key.subject) == nil {
+        for (key, outage) in conditions.all(.outage)
+        where outage.isOpen && outage.cause == suspended && facts.lockout(of: key.subject) == nil {
             resumed[key] = earlier[key] ?? now
         }
         for (key, since) in resumed where now - since >= Self.resumeTime {
-            book.update(key, at: now) { outage in
+            conditions.update(key, at: now) { outage in
                 outage.cause = OutageCause.unknown.rawValue
                 outage.text = "no agent has returned after the suspension"
             }
-            if facts.isWatchedByWebhook(key.subject) { book.raise(key, at: now) }
+            if facts.isWatchedByWebhook(key.subject) { conditions.raise(key, at: now) }
         }
     }
 
@@ -237,7 +238,7 @@ final class OutageWatch {
         var outdatedTexts = Set(live.map { AgentEnd(cause: .nodeLost, place: $0, time: now).text })
         if isComplete { outdatedTexts.formUnion(live.map { Self.text(seenOnlyBy: $0) }) }
         let earlier = exchange(&returned, with: [:])
-        for (key, outage) in book.all(.outage) where outage.isOpen && outage.cause == OutageCause.nodeLost.rawValue {
+        for (key, outage) in conditions.all(.outage) where outage.isOpen && outage.cause == OutageCause.nodeLost.rawValue {
             guard outdatedTexts.contains(outage.text), facts.presence(of: key.subject) == .absent else { continue }
             returned[key] = earlier[key] ?? now
         }
@@ -245,7 +246,7 @@ final class OutageWatch {
         for key in due.keys.prefix(5 * Self.batchMax) {
             var end = AgentEnd(cause: .unknown, time: now)
             if let last = ends.removeValue(forKey: ExactName(key.subject)), last.cause != .nodeLost { end = last }
-            book.correct(key, cause: end.cause.rawValue, text: "still offline: \(end.text)", at: now)
+            conditions.correct(key, cause: end.cause.rawValue, text: "still offline: \(end.text)", at: now)
         }
     }
 
@@ -255,7 +256,7 @@ final class OutageWatch {
         gaps = gaps.filter { !isSteady($0.key, at: now) }
         guard isRecorder, vantage != .blind else { return }
         reviewSuspensions(at: now)
-        let lasting = book.all(.outage).compactMap { key, outage -> Condition.Key? in
+        let lasting = conditions.all(.outage).compactMap { key, outage -> Condition.Key? in
             guard outage.isOpen, outage.alert == .quiet, now - outage.since < .hours(1) else { return nil }
             let offlineTime = (now - outage.since) + (gaps[key]?.length ?? .zero)
             guard offlineTime >= Self.alertAfter else { return nil }
@@ -263,7 +264,7 @@ final class OutageWatch {
         }
         for key in lasting where isFlapping(key) || facts.presence(of: key.subject) != .present {
             if let lockout = facts.lockout(of: key.subject) {
-                book.update(key, at: now) { $0.cause = lockout.rawValue }
+                conditions.update(key, at: now) { $0.cause = lockout.rawValue }
             } else if facts.isWatchedByWebhook(key.subject) {
                 raise(key, at: now)
             }

@@ -6,7 +6,7 @@ import PikoTelemetry
 
 /// Only the recorder feeds it.
 final class ProblemHistory {
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private let facts: any EndpointDirectory
     private var lastSeen: [Condition.Key: UnixTime] = [:]
     /// The open problem of each expiring token, by its text. One stands for all endpoints that use the token.
@@ -19,8 +19,8 @@ final class ProblemHistory {
     /// Any visitor of a long poll can cause the first. If requests fail or the agent is gone, that sends a message.
     private static let unalarming: [Problem.Kind?] = [.serviceStalled, .agentStalled]
 
-    init(_ book: ConditionBook, facts: any EndpointDirectory) {
-        self.book = book
+    init(_ conditions: ConditionTable, facts: any EndpointDirectory) {
+        self.conditions = conditions
         self.facts = facts
     }
 
@@ -31,7 +31,7 @@ final class ProblemHistory {
     }
 
     private func findTokens() {
-        let open = book.all(.problem).filter { $0.value.isOpen && $0.value.cause == Problem.Kind.tokenExpiring.rawValue }
+        let open = conditions.all(.problem).filter { $0.value.isOpen && $0.value.cause == Problem.Kind.tokenExpiring.rawValue }
         tokenKeys = Dictionary(open.map { ($0.value.text, $0.key) }) { first, _ in first }
     }
 
@@ -45,16 +45,16 @@ final class ProblemHistory {
             tokenKeys[problem.text] = key
         }
         lastSeen[key] = now
-        guard let state = book[key], state.isOpen else {
+        guard let state = conditions[key], state.isOpen else {
             let share = endpoint.isEmpty ? EventShare.nodes : facts.share(of: endpoint)
             let text = String(problem.text.unicodeScalars.prefix(500))
-            return book.begin(key, Condition(share: share, cause: problem.kind, text: text, since: now), at: now)
+            return conditions.begin(key, Condition(share: share, cause: problem.kind, text: text, since: now), at: now)
         }
         if !endpoint.isEmpty, facts.isIgnored(endpoint) { return }
         let kind = Problem.Kind(rawValue: problem.kind)
         let wait = OutageWatch.alertAfter * (Self.lingering.contains(kind) ? 2 : 1)
         // A webhook can't report its own failure.
-        if now - state.since >= wait, kind != .webhook, !Self.unalarming.contains(kind) { book.raise(key, at: now) }
+        if now - state.since >= wait, kind != .webhook, !Self.unalarming.contains(kind) { conditions.raise(key, at: now) }
     }
 
     /// What stays the same while a problem lasts. Its text may hold counts and times.
@@ -70,15 +70,15 @@ final class ProblemHistory {
 
     /// `absentNodes` can't say whether their problems go on.
     func review(at now: UnixTime, absentNodes: Set<String>) {
-        for key in book.openKeys(.problem) {
-            guard let state = book[key] else { continue }
+        for key in conditions.openKeys(.problem) {
+            guard let state = conditions[key] else { continue }
             let isUnheard = state.share == EventShare.nodes && absentNodes.contains(key.subject) && state.alert != .quiet
             // A token that has expired is no longer about to, but nothing is solved.
-            let isMissed = book.isOpen(.outage, key.subject) && !book.isRevoked(key.subject)
+            let isMissed = conditions.isOpen(.outage, key.subject) && !conditions.isRevoked(key.subject)
             let isUnused = state.cause == Problem.Kind.tokenExpiring.rawValue && isMissed
             if lastSeen[key] == nil || isUnheard || isUnused { lastSeen[key] = now }
             guard let last = lastSeen[key], now - last >= Self.quietTime else { continue }
-            book.close(key, since: last, at: now, note: "it was: " + state.text)
+            conditions.close(key, since: last, at: now, note: "it was: " + state.text)
         }
         lastSeen = lastSeen.filter { now - $0.value < Self.quietTime }
         findTokens()

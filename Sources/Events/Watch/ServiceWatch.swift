@@ -29,7 +29,7 @@ final class ServiceWatch {
         var lastReport: UnixTime?
     }
 
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private let facts: any EndpointDirectory
     private var arrived: [ExactName: TrafficSample] = [:]
     private var reports = DownReports()
@@ -50,8 +50,8 @@ final class ServiceWatch {
     private static let requestsMin: UInt64 = 3
     private static let tracksMax = 3_000
 
-    init(_ book: ConditionBook, facts: any EndpointDirectory) {
-        self.book = book
+    init(_ conditions: ConditionTable, facts: any EndpointDirectory) {
+        self.conditions = conditions
         self.facts = facts
     }
 
@@ -61,7 +61,7 @@ final class ServiceWatch {
         if sample.cause == .noAgent { return }
         var sample = sample
         if sample.cause == .nodeUnreachable {
-            if book.isOpen(.outage, endpoint) { return }
+            if conditions.isOpen(.outage, endpoint) { return }
             if sample.paths.isEmpty { sample.paths = FailedPaths(sources: [node], targets: holders(of: endpoint).subtracting([node])) }
             if sample.paths.targets.isEmpty { return }
         }
@@ -78,7 +78,7 @@ final class ServiceWatch {
     func handOver(at now: UnixTime) -> [ExactName: TrafficSample] {
         var samples = exchange(&arrived, with: [:])
         for (name, track) in tracks where track.rounds.contains(where: \.isOfPath) {
-            if book.isOpen(.failing, name.text) || book.isOpen(.outage, name.text) { continue }
+            if conditions.isOpen(.failing, name.text) || conditions.isOpen(.outage, name.text) { continue }
             let rounds = unexplainedRounds(of: name.text, track).filter { now - $0.time < Self.window }
             samples[name, default: TrafficSample()].add(Self.sum(rounds))
             tracks[name]?.rounds = []
@@ -97,7 +97,7 @@ final class ServiceWatch {
         var samples = exchange(&arrived, with: [:])
         let down = reports.unanimous(at: now, nodes: facts.nodes(of:))
         for (name, report) in down { samples[name, default: TrafficSample()].add(TrafficSample(cause: report.cause)) }
-        let troubled = (book.openKeys(.failing) + book.openKeys(.slow)).map { ExactName($0.subject) }
+        let troubled = (conditions.openKeys(.failing) + conditions.openKeys(.slow)).map { ExactName($0.subject) }
         let keptTime = tracks.count < Self.tracksMax ? Duration.days(1) : Self.idleTime * 2
         tracks = tracks.filter { now - $0.value.lastUse < keptTime }
         for name in Set(troubled).union(samples.keys) {
@@ -108,7 +108,7 @@ final class ServiceWatch {
             var track = tracks[name] ?? Track(lastUse: now, lastBad: now)
             while let oldest = track.rounds.first, now - oldest.time >= Self.window {
                 track.rounds.removeFirst()
-                if !book.isOpen(.slow, name.text) { Self.learn(oldest.sample, &track) }
+                if !conditions.isOpen(.slow, name.text) { Self.learn(oldest.sample, &track) }
             }
             if let sample = samples[name] {
                 let round = Round(time: now, sample: sample, isReportedDown: down[name] != nil)
@@ -116,7 +116,7 @@ final class ServiceWatch {
                 track.lastUse = now
                 if round.isBad { track.lastBad = now }
                 if round.isReportedDown { track.lastReport = now }
-                if track.usual == nil, !book.isOpen(.slow, name.text) { Self.learn(sample, &track) }
+                if track.usual == nil, !conditions.isOpen(.slow, name.text) { Self.learn(sample, &track) }
             }
             tracks[name] = track
             judgeFailures(of: name.text, track, added: samples[name]?.failures ?? 0, at: now)
@@ -134,24 +134,26 @@ final class ServiceWatch {
 
     private func judgeFailures(of endpoint: String, _ track: Track, added: UInt64, at now: UnixTime) {
         let key = Condition.Key(.failing, endpoint)
-        guard let state = book[key], state.isOpen else { return noticeFailures(key, track, at: now) }
-        book.update(key, at: now) { $0.failedRequests &+= added }
-        let outage = book[Condition.Key(.outage, endpoint)]
+        guard let state = conditions[key], state.isOpen else { return noticeFailures(key, track, at: now) }
+        conditions.update(key, at: now) { $0.failedRequests &+= added }
+        let outage = conditions[Condition.Key(.outage, endpoint)]
         if let outage, outage.isOpen {
             // A receiver that has heard of it must not hear that all is well.
-            if state.alert == .quiet { book.close(key, since: outage.since - .milliseconds(1), at: now, note: "then it went offline") }
+            if state.alert == .quiet {
+                conditions.close(key, since: outage.since - .milliseconds(1), at: now, note: "then it went offline")
+            }
         } else if facts.presence(of: endpoint) != .present {
             // Without an agent, silence says nothing.
             return
         } else if track.lastBad < now, Self.restsOnReports(state, track) {
             guard now - track.lastBad >= Self.reportTime else { return }
-            book.close(key, since: track.lastBad, at: now, note: "an agent reaches the service again")
+            conditions.close(key, since: track.lastBad, at: now, note: "an agent reaches the service again")
         } else if now - track.lastBad >= Self.calmTime, let good = track.rounds.first(where: { $0.time > track.lastBad }) {
-            book.close(key, since: good.time, at: now)
+            conditions.close(key, since: good.time, at: now)
         } else if now - track.lastUse >= Self.idleTime {
-            book.close(key, since: track.lastUse, at: now, note: "no request has come since")
+            conditions.close(key, since: track.lastUse, at: now, note: "no request has come since")
         } else if let last = track.rounds.last, last.isBad, last.time - state.since >= OutageWatch.alertAfter {
-            if deservesAlert(track, last: last), facts.isWatchedByWebhook(endpoint) { book.raise(key, at: now) }
+            if deservesAlert(track, last: last), facts.isWatchedByWebhook(endpoint) { conditions.raise(key, at: now) }
         }
     }
 
@@ -164,7 +166,9 @@ final class ServiceWatch {
         return minute.failures >= minute.requests / 2 && last.sample.cause != .serviceError
     }
 
-    private func hasProblem(node: String) -> Bool { book[Condition.Key(.problem, node, Problem.Kind.nodeLost.rawValue)]?.isOpen == true }
+    private func hasProblem(node: String) -> Bool {
+        conditions[Condition.Key(.problem, node, Problem.Kind.nodeLost.rawValue)]?.isOpen == true
+    }
 
     /// Whether the agents' reports explain the latest trouble. Otherwise only requests can show its end.
     private static func restsOnReports(_ state: Condition, _ track: Track) -> Bool {
@@ -175,7 +179,7 @@ final class ServiceWatch {
 
     /// Leaves out the rounds that an earlier event covers, and failures on the way to a node that the agent has left since.
     private func unexplainedRounds(of endpoint: String, _ track: Track) -> [Round] {
-        let ends = [Condition.Topic.failing, .outage].compactMap { book[Condition.Key($0, endpoint)]?.since }
+        let ends = [Condition.Topic.failing, .outage].compactMap { conditions[Condition.Key($0, endpoint)]?.since }
         let lastEnd = ends.max() ?? UnixTime.zero
         return track.rounds.filter { round in
             guard round.time > lastEnd else { return false }
@@ -193,32 +197,32 @@ final class ServiceWatch {
             failures: minute.reduce(0) { $0 &+ $1.failures }, requests: Self.sum(minute).requests,
             isReportedDown: minute.count(where: \.isReportedDown) >= Self.reportedRoundsMin)
         guard level == .severe else { return }
-        let count = total.failures > 0 ? "; " + ConditionBook.phrase(failed: total.failures) : ""
+        let count = total.failures > 0 ? "; " + ConditionTable.phrase(failed: total.failures) : ""
         let reason = cause == .nodeUnreachable ? total.paths.text : "\(cause.text)"
         var state = Condition(share: facts.share(of: key.subject), cause: "\(cause.name)", text: reason + count, since: first.time)
         state.failedRequests = total.failures
-        book.begin(key, state, at: now)
+        conditions.begin(key, state, at: now)
     }
 
     private func judgeSpeed(of endpoint: String, _ track: Track, at now: UnixTime) {
         let key = Condition.Key(.slow, endpoint)
-        let isOpen = book.isOpen(.slow, endpoint)
-        let lastEnd = isOpen ? UnixTime.zero : book[key]?.since ?? UnixTime.zero
+        let isOpen = conditions.isOpen(.slow, endpoint)
+        let lastEnd = isOpen ? UnixTime.zero : conditions[key]?.since ?? UnixTime.zero
         let rounds = track.rounds.filter { !$0.isBad && !$0.isOfPath && $0.time > lastEnd }
         let minute = Self.sum(rounds)
         let mean = Double(minute.milliseconds) / Double(max(minute.requests, 1))
         let bound = max(1_000, 4 * (track.usual ?? 0))
         if isOpen {
-            if let outage = book[Condition.Key(.outage, endpoint)], outage.isOpen {
-                book.close(key, since: outage.since - .milliseconds(1), at: now, note: "then it went offline")
+            if let outage = conditions[Condition.Key(.outage, endpoint)], outage.isOpen {
+                conditions.close(key, since: outage.since - .milliseconds(1), at: now, note: "then it went offline")
             } else if minute.requests > 0, mean < bound * 0.8 {
-                book.close(key, since: now, at: now, note: "\(Self.text(milliseconds: mean)) to the first byte")
+                conditions.close(key, since: now, at: now, note: "\(Self.text(milliseconds: mean)) to the first byte")
             } else if now - track.lastUse >= Self.idleTime {
-                book.close(key, since: track.lastUse, at: now, note: "no request has come since")
+                conditions.close(key, since: track.lastUse, at: now, note: "no request has come since")
             }
         } else if let usual = track.usual, minute.requests >= Self.requestsMin, mean > bound {
             let text = "\(Self.text(milliseconds: mean)) to the first byte, usually \(Self.text(milliseconds: usual))"
-            book.begin(key, Condition(share: facts.share(of: endpoint), cause: "slow", text: text, since: now), at: now)
+            conditions.begin(key, Condition(share: facts.share(of: endpoint), cause: "slow", text: text, since: now), at: now)
         }
     }
 

@@ -1,6 +1,6 @@
 // Warns before the tokens of this node's agents expire. Does no I/O.
 //
-// Most tokens don't say when they were issued. Their life then counts from when the cluster first saw them, which the book remembers.
+// Most tokens don't say when they were issued. Their life then counts from when the cluster first saw them, which the table remembers.
 
 import PikoAuthentication
 import PikoBase
@@ -23,7 +23,7 @@ final class TokenWatch {
 
     /// The command that replaces a tenant's listed token.
     var renewal: (_ tokenID: String, _ tenant: String) -> String? = { _, _ in nil }
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private let facts: any EndpointDirectory
     /// By worker and tunnel.
     private var uses: [UInt32: [UInt64: Use]] = [:]
@@ -37,8 +37,8 @@ final class TokenWatch {
     private static let listedMax = 100
     private static let listedOfOneOwnerMax = 10
 
-    init(_ book: ConditionBook, facts: any EndpointDirectory) {
-        self.book = book
+    init(_ conditions: ConditionTable, facts: any EndpointDirectory) {
+        self.conditions = conditions
         self.facts = facts
     }
 
@@ -62,22 +62,22 @@ final class TokenWatch {
         let end = agent.time("expires")
         guard end > now else {
             // Its new token has no end.
-            book.update(key, at: now) { $0.seconds = 0 }
+            conditions.update(key, at: now) { $0.seconds = 0 }
             return nil
         }
 
         let start = UnixTime(seconds: min(agent["issued"]?.integer ?? now.seconds, now.seconds))
         var token = Condition(share: facts.share(of: endpoint), since: start, seconds: UInt64(clamping: end.seconds - start.seconds))
-        if let known = book[key], known.tokenEnd == end {
+        if let known = conditions[key], known.tokenEnd == end {
             token = known
         } else {
-            if let known = book[key], known.tokenEnd > end {
+            if let known = conditions[key], known.tokenEnd > end {
                 token.cause = Self.besideLater
-            } else if let known = book[key], known.cause != Self.besideLater, end - start < Self.rotatedLifeMax {
-                let wasInTime = now < known.tokenEnd + OutageWatch.grace && !book.isOpen(.outage, endpoint)
+            } else if let known = conditions[key], known.cause != Self.besideLater, end - start < Self.rotatedLifeMax {
+                let wasInTime = now < known.tokenEnd + OutageWatch.grace && !conditions.isOpen(.outage, endpoint)
                 token.isOpen = known.isOpen && !wasInTime
             }
-            book.write(key, token, at: now)
+            conditions.write(key, token, at: now)
         }
         let lead = Duration.seconds(Int64(ExpiryWarning.problemLead(life: token.seconds)))
         return Use(key: key, tokenID: agent.text("jti"), end: end, warning: token.isOpen ? end - lead : nil)
@@ -85,15 +85,15 @@ final class TokenWatch {
 
     /// The first end among the tokens with this subject at these endpoints, on any node.
     func end(of subject: String, at endpoints: [String], after now: UnixTime) -> UnixTime? {
-        endpoints.compactMap { book[Condition.Key(.token, $0, subject)]?.tokenEnd }.filter { $0 > now }.min()
+        endpoints.compactMap { conditions[Condition.Key(.token, $0, subject)]?.tokenEnd }.filter { $0 > now }.min()
     }
 
-    /// Removes the tokens that some node warns of at an endpoint. The book has no IDs, so it goes by holder and end.
+    /// Removes the tokens that some node warns of at an endpoint. The table has no IDs, so it goes by holder and end.
     func withoutConnected(_ listed: [ListedToken]) -> [ListedToken] {
         if listed.isEmpty { return [] }
         // Such a problem stays open while its agent is away.
-        let open = Set(book.openKeys(.problem).filter { book[$0]?.cause == Problem.Kind.tokenExpiring.rawValue }.map(\.subject))
-        let warned = book.all(.token).filter { key, token in
+        let open = Set(conditions.openKeys(.problem).filter { conditions[$0]?.cause == Problem.Kind.tokenExpiring.rawValue }.map(\.subject))
+        let warned = conditions.all(.token).filter { key, token in
             token.isOpen && (open.contains(key.subject) || facts.presence(of: key.subject) == .present)
         }
         let byTenant = Dictionary(grouping: warned) { NameSearch.tenant($0.key.subject) }
@@ -112,7 +112,7 @@ final class TokenWatch {
         var problems: [Problem] = []
         for use in due.sorted(by: { ($0.end, $0.key.subject) < ($1.end, $1.key.subject) }) where problems.count < Self.listedMax {
             let endpoint = use.key.subject
-            let share = book[use.key]?.share ?? facts.share(of: endpoint)
+            let share = conditions[use.key]?.share ?? facts.share(of: endpoint)
             guard listed[share]?.count ?? 0 < Self.listedOfOneOwnerMax, listed[share, default: []].insert(endpoint).inserted else {
                 continue
             }

@@ -1,4 +1,4 @@
-// Gathers what is due into few messages. They wait in the book, so the next recorder goes on with them. Does no I/O.
+// Gathers what is due into few messages. They wait in the table, so the next recorder goes on with them. Does no I/O.
 
 import PikoDocuments
 import PikoHelperJobs
@@ -10,7 +10,7 @@ final class Outbox {
     var isFlapping: (Condition.Key) -> Bool = { _ in false }
     var isIgnored: (_ endpoint: String) -> Bool = { _ in false }
     var domain = ""
-    private let book: ConditionBook
+    private let conditions: ConditionTable
     private var lastComposed: [WebhookMessage.Kind: UnixTime] = [:]
     private var dueSince: [WebhookMessage.Kind: UnixTime] = [:]
     private(set) var dropped: UInt64 = 0
@@ -21,15 +21,15 @@ final class Outbox {
     /// The least time between two messages of a kind.
     private static let gap = Duration.seconds(30)
 
-    init(_ book: ConditionBook) { self.book = book }
+    init(_ conditions: ConditionTable) { self.conditions = conditions }
 
     /// The oldest first.
     var waiting: [(key: Condition.Key, value: Condition)] {
-        book.all(.message).filter(\.value.isOpen).sorted { $0.value.since < $1.value.since }
+        conditions.all(.message).filter(\.value.isOpen).sorted { $0.value.since < $1.value.since }
     }
 
     func finish(_ key: Condition.Key, at now: UnixTime) {
-        book.update(key, at: now) { message in
+        conditions.update(key, at: now) { message in
             message.isOpen = false
             message.text = ""
         }
@@ -41,12 +41,12 @@ final class Outbox {
         var ended: [Condition.Key] = []
         // In the order in which a message lists them.
         for topic in [Condition.Topic.problem, .outage, .failing] {
-            for (key, condition) in book.all(topic) where condition.alert != .quiet {
+            for (key, condition) in conditions.all(topic) where condition.alert != .quiet {
                 if !condition.isOpen {
                     if !isFlapping(key) { ended.append(key) }
                 } else if condition.alert == .due, topic != .problem, isIgnored(key.subject) {
                     // It became due before the setting changed.
-                    book.update(key, at: now) { $0.alert = .quiet }
+                    conditions.update(key, at: now) { $0.alert = .quiet }
                 } else if condition.alert == .due {
                     started.append(key)
                 }
@@ -63,12 +63,14 @@ final class Outbox {
     /// Without a webhook, nothing piles up for a later one but the trouble that still goes on.
     func discard(at now: UnixTime) {
         for message in waiting { finish(message.key, at: now) }
-        let ended = book.tables.values.flatMap { $0.filter { !$0.value.isOpen && $0.value.alert != .quiet }.keys }
-        for key in ended { book.update(key, at: now) { $0.alert = .quiet } }
+        let ended = conditions.tables.values.flatMap { $0.filter { !$0.value.isOpen && $0.value.alert != .quiet }.keys }
+        for key in ended { conditions.update(key, at: now) { $0.alert = .quiet } }
     }
 
     private var concernsLostNode: Bool {
-        book.all(.problem).contains { $0.key.variant == Problem.Kind.nodeLost.rawValue && ($0.value.isOpen || $0.value.alert != .quiet) }
+        conditions.all(.problem).contains {
+            $0.key.variant == Problem.Kind.nodeLost.rawValue && ($0.value.isOpen || $0.value.alert != .quiet)
+        }
     }
 
     private func compose(_ kind: WebhookMessage.Kind, of keys: [Condition.Key], at now: UnixTime, isWanted: (String) -> Bool) {
@@ -84,8 +86,8 @@ final class Outbox {
         // If two nodes ever compose the same message, it has the same ID.
         var digest: UInt64 = 0
         for key in keys {
-            guard let condition = book[key] else { continue }
-            book.update(key, at: now) { $0.alert = kind == .started ? .sent : .quiet }
+            guard let condition = conditions[key] else { continue }
+            conditions.update(key, at: now) { $0.alert = kind == .started ? .sent : .quiet }
             guard isWanted(key.subject) else { continue }
             let word = kinds[key.topic] ?? condition.event(key).kind
             kinds[key.topic] = word
@@ -98,7 +100,7 @@ final class Outbox {
         dueSince[kind] = nil
         let body = WebhookMessage.body(kind, events: examples.events, counts: counts, domain: domain, at: now)
         let key = Condition.Key(.message, "msg_" + String(digest, radix: 16))
-        book.write(key, Condition(share: EventShare.nodes, text: body, since: now), at: now)
+        conditions.write(key, Condition(share: EventShare.nodes, text: body, since: now), at: now)
     }
 
     /// Prefers one event of each owner, so that a large fleet hides nobody.

@@ -74,7 +74,7 @@ final class AccessReporter {
 
     var current: AccessMap {
         AccessMap(lifecycle.setup.config, owners: owners.names, guards: guards.lists) { [owners] user in
-            owners.book.users(named: user).contains(where: \.isSuspended)
+            owners.index.users(named: user).contains(where: \.isSuspended)
         }
     }
 

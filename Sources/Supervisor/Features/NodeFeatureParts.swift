@@ -31,7 +31,7 @@ final class NodeFeatureParts: FeatureParts {
     var isServing: Bool { lifecycle.machine.isServing }
     var workers: [WorkerProcess] { registry.processes.workers }
     var helperProgram: HelperProcess.Program { ("\(parts.folder)/piko", registry.processes.confinement.user) }
-    var aliases: AliasBook { parts.aliases }
+    var aliases: AliasIndex { parts.aliases }
 
     var audited: (AuditEntry, Caller) -> Void {
         get { parts.audited }

@@ -124,7 +124,9 @@ final class GiftLedger: NodeFeature {
         if gifts.isEmpty { return [:] }
         var found: [OwnerName: Recipient] = [:]
         for name in texts.keys {
-            guard let user = name.user.flatMap({ table.book.users(named: $0).first }), table.book.blocker(of: user) == nil else { continue }
+            guard let user = name.user.flatMap({ table.index.users(named: $0).first }), table.index.blocker(of: user) == nil else {
+                continue
+            }
             found[name] = .user(id: user.idText, created: user.created)
         }
         // A stored tenant keeps its gifts while a file hides it.
@@ -155,7 +157,7 @@ final class GiftLedger: NodeFeature {
             guard let meant = applied[gift.id] ?? local[gift.id] else { return false }
             if let owner = present[gift.owner] { return meant.excludes(owner) }
             guard case .user = meant, let word = gift.owner.user else { return false }
-            return table.book.fleets.contains(word)
+            return table.index.fleets.contains(word)
         }
         // Until it has caught up, the node may know only the earlier owners.
         guard parts.records.progress != .catchingUp, !lifecycle.isFrozen else { return }

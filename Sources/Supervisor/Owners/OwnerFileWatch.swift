@@ -83,7 +83,7 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     private func revocationsChanged(_ entries: Set<Revocation>) {
-        guard isRunning, entries.count <= room, entries.allSatisfy(table.book.revoked.contains) else { return refreshSoon() }
+        guard isRunning, entries.count <= room, entries.allSatisfy(table.index.revoked.contains) else { return refreshSoon() }
         if uncopied.isEmpty { timer.schedule(after: .milliseconds(50)) }
         uncopied += entries
         room -= entries.count
@@ -180,7 +180,7 @@ final class OwnerFileWatch: NodeFeature {
 
     private func refresh() {
         guard isRunning, !isBusy else { return }
-        guard hasDomain || !table.book.revoked.isEmpty else {
+        guard hasDomain || !table.index.revoked.isEmpty else {
             isStale = false
             return stopWaiting()
         }
@@ -214,7 +214,7 @@ final class OwnerFileWatch: NodeFeature {
         var list = try? parsed.get()
         // An import before the node has caught up would create users that the cluster has already.
         if hasDomain, parts.records.progress != .catchingUp, !lifecycle.isFrozen { importFiles(list) }
-        let isBehind = list?.copy(from: table.book) ?? !table.book.revocations.isEmpty
+        let isBehind = list?.copy(from: table.index) ?? !table.index.revocations.isEmpty
         room = list?.room ?? 0
         uncopied = []
         isStale = false
@@ -253,8 +253,8 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     private func importFiles(_ list: RevocationText?) {
-        if let list { write(imported.revocations(list, invited, table.book, now: SystemClock.unixNanoseconds / 1_000_000)) }
-        write(FileImport.invites(invited, table.book))
+        if let list { write(imported.revocations(list, invited, table.index, now: SystemClock.unixNanoseconds / 1_000_000)) }
+        write(FileImport.invites(invited, table.index))
         importFile.keep(imported.stored)
     }
 

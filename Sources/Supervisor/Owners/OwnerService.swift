@@ -84,11 +84,11 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     // MARK: Questions
 
-    var users: [User] { table.book.sortedUsers }
+    var users: [User] { table.index.sortedUsers }
 
-    func user(named name: String) -> User? { table.book.users(named: name).first }
+    func user(named name: String) -> User? { table.index.users(named: name).first }
 
-    func hasRevokedUser(named name: String) -> Bool { table.book.endings[name] != nil }
+    func hasRevokedUser(named name: String) -> Bool { table.index.endings[name] != nil }
 
     func rules(admitting user: User) -> [String] {
         guard let domain = EmailList.domain(of: user.email) else { return [] }
@@ -105,17 +105,17 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     func owner(ofHost host: String) -> OwnerName? { table.names.adding(claimKeeper.permitted).place(of: host).owner }
 
     func status(of user: User) -> UserStatus {
-        let online = table.book.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
+        let online = table.index.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
         return UserStatus(
             user: user, blocked: table.conflict(of: user), online: online, lastSeen: online.isEmpty ? presence.seen[user.id] : now / 1_000)
     }
 
     var revocations: [(entry: Revocation, isFinal: Bool)] {
-        table.book.revocations.map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map { ($0.1, table.book.revoked.contains($0.1)) }
+        table.index.revocations.map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map { ($0.1, table.index.revoked.contains($0.1)) }
     }
 
     func isRevoked(subject: String, ofTenant tenant: String) -> Bool {
-        [tenant, ""].contains { table.book.isRevoked(Revocation(.subject, subject, tenant: $0)) }
+        [tenant, ""].contains { table.index.isRevoked(Revocation(.subject, subject, tenant: $0)) }
     }
 
     /// Throws if the tenant would take a host or a port from another owner. `configured` has the other tenants.
@@ -123,7 +123,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let wanted = Owner(tenant)
         let before = old.map(Owner.init)
         guard wanted != before else { return }
-        let names = configured.with(table.book.held)
+        let names = configured.with(table.index.held)
         for map in [names.adding(claimKeeper.permitted), names.with(tenants: table.absent())] {
             if let other = map.tenant(withPortOf: wanted, replacing: before) {
                 throw Refusal(.conflict, field: "claims.ports", "\(other.phrase) has some of them; give each tenant its own range")
@@ -169,7 +169,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         try checkGrants(change, of: user)
         if known == nil { changes.append(OwnerRecords.create(user)) }
         if endsOthers { changes += user.invites.map { OwnerRecords.revoke(Revocation(.id, $0.id)) } }
-        if endsOthers { changes += table.book.endingSessions(of: user, at: now) }
+        if endsOthers { changes += table.index.endingSessions(of: user, at: now) }
         let expired = user.invites.filter { !$0.isOldKind && (endsOthers || $0.expiry ?? .max < now / 1_000) }
         guard user.invites.count - expired.count < User.Invite.countMax else {
             throw Refusal(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
@@ -198,7 +198,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         // The suspension of any user of this name suspends the name.
         var resumption = UserChange()
         resumption.isSuspended = false
-        for rival in table.book.users(named: name).dropFirst() where change.isSuspended == false {
+        for rival in table.index.users(named: name).dropFirst() where change.isSuspended == false {
             changes += try resumption.records(for: rival)
         }
         // A full disk must not refuse a suspension.
@@ -209,7 +209,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func end(_ name: String, _ done: @escaping Done) throws(Refusal) {
         _ = try existing(name)
-        try write(table.book.ending(name, at: now), done)
+        try write(table.index.ending(name, at: now), done)
     }
 
     func revoke(_ entry: Revocation, _ done: @escaping Done) throws(Refusal) {
@@ -236,8 +236,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     private func obstacle(toInviting user: User, isNew: Bool) -> String? {
         let name = user.name
-        if table.book.isRevoked(Revocation(.subject, name)) { return "every token with the sub \(name) is revoked; choose another name" }
-        guard isNew else { return table.book.blocker(of: user) }
+        if table.index.isRevoked(Revocation(.subject, name)) { return "every token with the sub \(name) is revoked; choose another name" }
+        guard isNew else { return table.index.blocker(of: user) }
         let owned = table.names.use(ofName: name) ?? absentNames.use(ofName: name)
         let used = mayBeLostUser(name) ? nil : use(of: name)
         return (owned ?? used).map { "\(name) is in use: \($0); choose another name" }
@@ -245,20 +245,20 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     /// After a loss of records, the settings and claims that name a user have outlasted that user.
     private func mayBeLostUser(_ name: String) -> Bool {
-        parts.records.log.areRulesLost && table.named.authServices[name] == nil && !table.book.mayHaveFleet(name)
+        parts.records.log.areRulesLost && table.named.authServices[name] == nil && !table.index.mayHaveFleet(name)
     }
 
     /// A setting, tunnel or claim that a new user of this name would get.
     private func use(of name: String) -> String? {
         // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
-        let guarded = table.book.endings[name] == nil ? table.named.guards[name] : nil
-        return table.named.gifts[.user(name)] ?? guarded ?? Inheritance(table.book, table.named).ofUser(name) ?? currentUse(of: name)
+        let guarded = table.index.endings[name] == nil ? table.named.guards[name] : nil
+        return table.named.gifts[.user(name)] ?? guarded ?? Inheritance(table.index, table.named).ofUser(name) ?? currentUse(of: name)
     }
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.
     private func currentUse(of name: String) -> String? {
         // They may also be those of a user who has just been revoked.
-        guard table.book.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
+        guard table.index.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
         if let endpoint = presence.endpoints(startingWith: name).first { return "an agent serves \"\(VisibleText.escaping(endpoint))\"" }
         return claimKeeper.permitted.first { OwnerName.firstWord(of: $0.endpoint.text) == name }.map {
             "\"\(VisibleText.escaping($0.endpoint.text))\" has claimed \($0.name.phrase), which piko server release frees"
@@ -271,12 +271,12 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
             try parts.records.roster.requireOwnRelease(for: field)
         }
         try checkTenants(in: newReach)
-        if let address = change.newEmail(for: user), let other = table.book.holder(ofEmail: address, besides: user) {
+        if let address = change.newEmail(for: user), let other = table.index.holder(ofEmail: address, besides: user) {
             throw Refusal(.conflict, field: "email", "\(other.name) has the address \(address); take it from that user first")
         }
         let wanted = Owner.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
         for name in Set(wanted).subtracting(Owner.exactNames(in: user.scope)).sorted() {
-            let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { claimKeeper.store.book[$0]?.endpoint.text }
+            let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { claimKeeper.store.index[$0]?.endpoint.text }
             let claimant = claims.first { OwnerName.firstWord(of: $0) != user.name }
             let isKept = table.names.isKept(name, for: table.absent(), against: user.name)
             let rival = (isKept ? absentNames : table.names).rival(of: user.name, for: name)
@@ -302,7 +302,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     /// The store answers a refusal before it returns. `done` also waits a moment for the copies in the files.
     private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(Refusal) {
         var (refusal, hasReturned) = (RecordRefusal?.none, false)
-        let bound = table.book.binding(changes) { tenant(named: $0)?.ownerID }
+        let bound = table.index.binding(changes) { tenant(named: $0)?.ownerID }
         parts.records.write(bound, isBestEffort: isBestEffort) { [files] outcome in
             if outcome.refusal != nil, !hasReturned { return refusal = outcome.refusal }
             if files.isCopying { files.refresh { done(outcome) } } else { done(outcome) }

@@ -13,9 +13,9 @@ import PikoRecords
 import PikoServerSettings
 import PikoTelemetry
 
-/// Joins the `OwnerBook` with the configuration's names.
+/// Joins the `UserIndex` with the configuration's names.
 final class OwnerTable: NodeFeature {
-    private(set) var book: OwnerBook
+    private(set) var index: UserIndex
     /// Gets the users whose records have changed.
     var usersChanged: (Set<UInt64>) -> Void = { _ in }
     var revocationsChanged: (Set<Revocation>) -> Void = { _ in }
@@ -54,21 +54,21 @@ final class OwnerTable: NodeFeature {
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, revocations: RevocationWatcher) {
         (self.parts, self.lifecycle, self.processes, self.revocations) = (parts, lifecycle, processes, revocations)
-        book = OwnerBook(parts.records.map)
+        index = UserIndex(parts.records.map)
         named = OperatorEndpoints(lifecycle.setup.config)
     }
 
     private var config: ServerConfig { lifecycle.setup.config }
 
     /// Who owns each endpoint, host and port.
-    var names: OwnerMap { lifecycle.setup.owners.with(book.held) }
+    var names: OwnerMap { lifecycle.setup.owners.with(index.held) }
 
     func start() {
-        revocations.record(book.revocations, isRevoked: book.isRevoked)
-        _ = update(book.users.keys)
+        revocations.record(index.revocations, isRevoked: index.isRevoked)
+        _ = update(index.users.keys)
         closeNamesToFleets()
         for process in processes.workers { workerJoined(process) }
-        unswept = book.ended.union(book.users.keys.filter(book.mayHaveLeftovers))
+        unswept = index.ended.union(index.users.keys.filter(index.mayHaveLeftovers))
         sweeper.schedule(after: .zero)
     }
 
@@ -77,7 +77,7 @@ final class OwnerTable: NodeFeature {
     /// Drops what ended users have left, a few at a time.
     private func sweep() {
         var changes: [RecordChange] = []
-        while changes.count < Self.sweptMax, let id = unswept.popFirst() { changes += book.leftovers(of: id) }
+        while changes.count < Self.sweptMax, let id = unswept.popFirst() { changes += index.leftovers(of: id) }
         if !changes.isEmpty, !lifecycle.isFrozen { parts.records.write(changes, isBestEffort: true) }
         if !unswept.isEmpty { sweeper.schedule(after: .milliseconds(100)) }
     }
@@ -85,10 +85,10 @@ final class OwnerTable: NodeFeature {
     func configurationChanged() {
         contestedHosts = nil
         let before = exchange(&named, with: OperatorEndpoints(config))
-        let concerned = Set(before.authServices.keys).union(named.authServices.keys).flatMap { book.users(named: $0) }
+        let concerned = Set(before.authServices.keys).union(named.authServices.keys).flatMap { index.users(named: $0) }
         FeatureUpdate.users(update(concerned.map(\.id))).send(to: processes.workers.map(\.link))
         closeNamesToFleets()
-        unchecked = Array(book.users.keys)
+        unchecked = Array(index.users.keys)
         if unchecked.count <= Self.checkedMax { checkUsers() } else { checker.schedule(after: .milliseconds(50)) }
     }
 
@@ -101,11 +101,11 @@ final class OwnerTable: NodeFeature {
 
     func recordsChanged(_ keys: [RecordKey]) {
         guard keys.contains(where: { OwnerRecords.kinds.contains($0.kind) || $0.kind == .tenant }) else { return }
-        let changes = book.follow(keys, in: parts.records.map)
+        let changes = index.follow(keys, in: parts.records.map)
         contestedHosts = nil
         // First, so that an ended user is told the reason.
         if !changes.revocations.isEmpty {
-            revocations.record(changes.revocations, isRevoked: book.isRevoked)
+            revocations.record(changes.revocations, isRevoked: index.isRevoked)
             revocationsChanged(changes.revocations)
         }
         send(changes.endedSessions.map { .sessionsEnded($0.email, until: $0.until) }, to: processes.workers)
@@ -114,12 +114,12 @@ final class OwnerTable: NodeFeature {
         }
         if !changes.users.isEmpty { closeNamesToFleets() }
         FeatureUpdate.users(update(changes.users)).send(to: processes.workers.map(\.link))
-        send(changes.fleets.map { .fleet($0, isPresent: book.fleets.contains($0)) }, to: processes.workers)
-        unswept.formUnion(changes.users.filter(book.mayHaveLeftovers))
+        send(changes.fleets.map { .fleet($0, isPresent: index.fleets.contains($0)) }, to: processes.workers)
+        unswept.formUnion(changes.users.filter(index.mayHaveLeftovers))
         if !unswept.isEmpty, !sweeper.isScheduled { sweeper.schedule(after: .zero) }
-        let granted = changes.users.compactMap { book.users[$0] }.flatMap { Owner.exactNames(in: $0.scope) }
+        let granted = changes.users.compactMap { index.users[$0] }.flatMap { Owner.exactNames(in: $0.scope) }
         let rivals = Set(granted.flatMap(names.grantees).compactMap(\.user))
-        for id in Array(conflicts.keys) + rivals.flatMap({ book.users(named: $0) }).map(\.id) { noteConflict(of: id) }
+        for id in Array(conflicts.keys) + rivals.flatMap({ index.users(named: $0) }).map(\.id) { noteConflict(of: id) }
         usersChanged(changes.users)
     }
 
@@ -129,8 +129,8 @@ final class OwnerTable: NodeFeature {
     private func update(_ ids: some Sequence<UInt64>) -> [String] {
         ids.compactMap { id in
             noteConflict(of: id)
-            guard let user = book.users[id] else { return lines.removeValue(forKey: id).map { _ in UserUpdate.gone(id).text } }
-            var access = book.access(of: user)
+            guard let user = index.users[id] else { return lines.removeValue(forKey: id).map { _ in UserUpdate.gone(id).text } }
+            var access = index.access(of: user)
             access.withheld = named.authServices[user.name] ?? []
             if access.withheld.count > Self.withheldMax { (access.withheld, access.standing) = ([], .blocked) }
             let line = UserUpdate.user(access).text
@@ -139,15 +139,15 @@ final class OwnerTable: NodeFeature {
     }
 
     func workerJoined(_ process: WorkerProcess) {
-        send(book.endedSessions.values.map { .sessionsEnded($0.email, until: $0.until) }, to: [process])
+        send(index.endedSessions.values.map { .sessionsEnded($0.email, until: $0.until) }, to: [process])
         let start = [UserUpdate.holdsOldInvites(holdsOldInvites), .begin].map(\.text)
         FeatureUpdate.users(start + lines.values + [UserUpdate.end.text]).send(to: [process.link])
-        send(book.fleets.map { .fleet($0, isPresent: true) } + closedToFleets.map { .closedToFleets($0, true) }, to: [process])
+        send(index.fleets.map { .fleet($0, isPresent: true) } + closedToFleets.map { .closedToFleets($0, true) }, to: [process])
     }
 
     /// Workers enrol devices without asking.
     private func closeNamesToFleets() {
-        let before = exchange(&closedToFleets, with: config.fleet.isEnabled ? Inheritance(book, named).closedToFleets : [])
+        let before = exchange(&closedToFleets, with: config.fleet.isEnabled ? Inheritance(index, named).closedToFleets : [])
         send(before.symmetricDifference(closedToFleets).map { .closedToFleets($0, closedToFleets.contains($0)) }, to: processes.workers)
     }
 
@@ -168,10 +168,10 @@ final class OwnerTable: NodeFeature {
 
     // MARK: Conflicts
 
-    func conflict(of user: User) -> String? { book.conflict(of: user, names, named) }
+    func conflict(of user: User) -> String? { index.conflict(of: user, names, named) }
 
     private func noteConflict(of id: UInt64) {
-        guard let user = book.users[id], let reason = conflict(of: user) else { return conflicts[id] = nil }
+        guard let user = index.users[id], let reason = conflict(of: user) else { return conflicts[id] = nil }
         let text = "user \(user.name): \(reason)"
         if conflicts[id]?.text == text { return }
         conflicts[id] = Problem(.configuration, .warning, since: StateFolder.now, text)
@@ -186,7 +186,7 @@ final class OwnerTable: NodeFeature {
     }
 
     var rollbackObstacles: [RollbackObstacle] {
-        for user in book.sortedUsers {
+        for user in index.sortedUsers {
             guard let field = PreviousRelease.unknownField(ofUserWithEmail: user.email, reach: user.reach) else { continue }
             return [RollbackObstacle(fault: "mishandles the \(field) of the user \(user.name)", cure: "remove it with piko users change")]
         }
@@ -195,11 +195,11 @@ final class OwnerTable: NodeFeature {
 
     /// Throws if a reload would give a user's name to another owner.
     func check(_ new: ServerConfig) throws(ConfigError) {
-        if let mistake = OwnerMap.mistakes(of: new, beside: book.held).first { throw ConfigError(mistake) }
+        if let mistake = OwnerMap.mistakes(of: new, beside: index.held).first { throw ConfigError(mistake) }
     }
 
     func render(into metrics: inout MetricsWriter) {
-        metrics.gauge("piko_users", "Invited users in the cluster's records.", UInt64(book.users.count))
+        metrics.gauge("piko_users", "Invited users in the cluster's records.", UInt64(index.users.count))
         metrics.gauge("piko_user_conflicts", "Users with a name that another owner also has.", UInt64(conflicts.count))
     }
 }

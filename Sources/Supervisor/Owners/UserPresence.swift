@@ -37,7 +37,7 @@ final class UserPresence: NodeFeature {
         calls = parts.calls
         file = StateFile(StateFormat(name: "users-seen.json"), in: parts.state)
         file.contents = { [unowned self] in
-            let rows = seen.filter { !table.book.ended.contains($0.key) }.map { "\(String($0.key, radix: 16)) \($0.value)" }
+            let rows = seen.filter { !table.index.ended.contains($0.key) }.map { "\(String($0.key, radix: 16)) \($0.value)" }
             return seen.isEmpty ? nil : JSONValue(strings: rows.sorted()).documentBytes
         }
         file.merge = { [unowned self] bytes in
@@ -84,7 +84,9 @@ final class UserPresence: NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
         guard case .visits(let reports) = request else { return }
         for name in Set(reports.compactMap(\.user)) {
-            guard let user = table.book.users(named: name).first, (seen[user.id] ?? 0) + Self.precision <= StateFolder.now else { continue }
+            guard let user = table.index.users(named: name).first, (seen[user.id] ?? 0) + Self.precision <= StateFolder.now else {
+                continue
+            }
             note(user.id)
             untold.insert(user.id)
         }
@@ -97,20 +99,20 @@ final class UserPresence: NodeFeature {
     }
 
     private func note(_ user: UInt64) {
-        if table.book.users[user] != nil { seen[user] = StateFolder.now }
+        if table.index.users[user] != nil { seen[user] = StateFolder.now }
     }
 
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
-        if !table.book.users.isEmpty, let word = OwnerName.firstWord(of: endpoint) { note(word) }
+        if !table.index.users.isEmpty, let word = OwnerName.firstWord(of: endpoint) { note(word) }
     }
 
     private func note(_ name: String) {
-        if let user = table.book.users(named: name).first { seen[user.id] = StateFolder.now }
+        if let user = table.index.users(named: name).first { seen[user.id] = StateFolder.now }
     }
 
     private func sample() {
         timer.schedule(after: Self.sampleEvery)
-        if table.book.users.isEmpty { return }
+        if table.index.users.isEmpty { return }
         for word in online.keys { note(word) }
         guard loop.now >= nextSave else { return }
         nextSave = loop.now + Self.saveEvery

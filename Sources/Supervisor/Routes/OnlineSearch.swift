@@ -19,7 +19,7 @@ struct OnlineSearch {
     private var second: UInt64 = 0
     private var spent = Duration.zero
 
-    mutating func report(at path: String, _ routes: RoutingTable, aliases: AliasBook) -> Report {
+    mutating func report(at path: String, _ routes: RoutingTable, aliases: AliasIndex) -> Report {
         let start = SystemClock.now
         if start.nanoseconds / 1_000_000_000 != second { (second, spent) = (start.nanoseconds / 1_000_000_000, .zero) }
         let isBusy = spent >= Self.timeMax
@@ -45,7 +45,7 @@ struct OnlineSearch {
     }
 
     /// Leaves out an alias that two devices have.
-    private static func report(_ names: [String], isComplete: Bool, _ aliases: AliasBook) -> Report {
+    private static func report(_ names: [String], isComplete: Bool, _ aliases: AliasIndex) -> Report {
         let named: [JSONMember] = names.compactMap { name in
             guard let alias = aliases.aliasName(of: name), aliases.realName(of: alias) == name else { return nil }
             return JSONMember(name, .string(alias))

@@ -31,7 +31,7 @@ struct ClusterUsage: OperationSource {
     private var liveNodes: [String] { ([parts.records.nodeID] + roster.live.map(\.id)).sorted() }
 
     /// Nil unless all live nodes share their sheets.
-    private var book: UsageBook? { parts.records.peers.count == roster.live.count ? sheets.book : nil }
+    private var store: UsageStore? { parts.records.peers.count == roster.live.count ? sheets.store : nil }
 
     private func refusal(_ failures: [String: CallFailure] = [:]) -> Refusal? {
         var reasons = failures.mapValues(\.description)
@@ -50,16 +50,16 @@ struct ClusterUsage: OperationSource {
         document.countedNodes = liveNodes
         document.stoppedNodes = roster.ids(.stopped)
         func finish(_ failures: [String: CallFailure]) { reply(refusal(failures).map { Reply($0) } ?? Reply(document.json)) }
-        guard let book else {
+        guard let store else {
             let question = document.json.documentBytes
             return Gathering.ask(liveNodes, { parts.calls.callPatiently($0, Self.ownCall, question, done: $1) }) { shares in
                 for share in shares.answers.values { document.figures.add(UsageFigures(JSONValue(document: share) ?? .null)) }
                 finish(shares.failures)
             }
         }
-        book.count()
-        let owner = book.owners.id(tenant)
-        var ledger = book.account.ledger.only(owner)
+        store.count()
+        let owner = store.owners.id(tenant)
+        var ledger = store.account.ledger.only(owner)
         let request = ledger.request(owner: owner)
         Gathering.ask(parts.records.peers, { sheets.ask($0, request, done: $1) }) { pages in
             for sheet in pages.answers.values.flatMap(\.sheets) { ledger.merge(sheet) }
@@ -71,12 +71,14 @@ struct ClusterUsage: OperationSource {
     /// Without sheets, the command asks each node's admin port, which needs no cluster key.
     private func list(_ reply: @escaping (Reply) -> Void) {
         if !roster.tooOld.isEmpty, let refusal = refusal() { return reply(Reply(refusal)) }
-        guard let book else { return reply(Reply(Refusal(.unknown, "not all nodes share their totals; add up each node's /status/usage"))) }
+        guard let store else {
+            return reply(Reply(Refusal(.unknown, "not all nodes share their totals; add up each node's /status/usage")))
+        }
         sheets.pullAll { failures in
             if let refusal = refusal(failures) { return reply(Reply(refusal)) }
-            book.count()
-            let ledger = book.account.ledger
-            let lines = ledger.owners.map { TenantFigures(tenant: book.owners.name($0), UsageFigures(row: ledger.total(of: $0))) }
+            store.count()
+            let ledger = store.account.ledger
+            let lines = ledger.owners.map { TenantFigures(tenant: store.owners.name($0), UsageFigures(row: ledger.total(of: $0))) }
             var list = UsageList()
             list.tenants = TenantFigures.sum(lines)
             reply(Reply(list.json))

@@ -44,7 +44,7 @@ final class FormerTenants: NodeFeature {
         self.ledger = ledger
         let used = { (tenant: String) in usedEnrolments(tenant).union(parts.records.map.list(RecordKey(.tenantEnrolments, tenant))) }
         enrolments = TenantSuccession.Enrolments(used: used) { id, tenant in
-            [tenant, ""].contains { table.book.isRevoked(Revocation(.id, id, tenant: $0)) }
+            [tenant, ""].contains { table.index.isRevoked(Revocation(.id, id, tenant: $0)) }
         }
         file = StateFile(.fileTenants, in: parts.state)
         file.contents = { [unowned self] in memory.bytes }

@@ -10,7 +10,7 @@ import PikoTelemetry
 
 /// A cluster whose tenants use nothing makes no calls and writes nothing.
 final class UsageExchange: NodeFeature {
-    private(set) var book: UsageBook?
+    private(set) var store: UsageStore?
     let totals: UsageFile
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -44,8 +44,8 @@ final class UsageExchange: NodeFeature {
         isRunning = true
         configurationChanged()
         parts.calls.serve(Self.sheetsCall) { [unowned self] request, _, reply in
-            book?.count()
-            reply(UsageRequest.read(request).flatMap { book?.account.answer($0).bytes } ?? [])
+            store?.count()
+            reply(UsageRequest.read(request).flatMap { store?.account.answer($0).bytes } ?? [])
         }
         parts.calls.serve(Self.newsCall) { [unowned self] _, peer, reply in
             reply([])
@@ -53,11 +53,11 @@ final class UsageExchange: NodeFeature {
             catchUp()
         }
         parts.calls.serve(Self.farewellCall) { [unowned self] _, peer, reply in
-            pull(from: peer) { [unowned self] _ in book?.save { reply([]) } }
+            pull(from: peer) { [unowned self] _ in store?.save { reply([]) } }
         }
         cluster()?.farewells.append { [unowned self] done in
-            book?.count()
-            let receivers = book?.account.ledger.names.isEmpty == false ? parts.records.peers : []
+            store?.count()
+            let receivers = store?.account.ledger.names.isEmpty == false ? parts.records.peers : []
             Gathering.ask(receivers, { parts.calls.call($0, Self.farewellCall, [], done: $1) }, done: { _ in done() })
         }
     }
@@ -65,16 +65,16 @@ final class UsageExchange: NodeFeature {
     func stop() {
         isRunning = false
         timer.cancel()
-        book?.count()
-        book?.save()
+        store?.count()
+        store?.save()
     }
 
     func configurationChanged() {
         let config = lifecycle.setup.config
-        guard isRunning, book != nil || !config.cluster.gossip.secretKeys.isEmpty else { return }
-        let owners = UsageOwners(config.upstream.tenants, parts.records.map, after: book?.owners)
-        if let book { return book.change(owners) }
-        book = UsageBook(parts, totals: totals, run: run, owners: owners)
+        guard isRunning, store != nil || !config.cluster.gossip.secretKeys.isEmpty else { return }
+        let owners = UsageOwners(config.upstream.tenants, parts.records.map, after: store?.owners)
+        if let store { return store.change(owners) }
+        store = UsageStore(parts, totals: totals, run: run, owners: owners)
         timer.schedule(after: Self.interval)
         recordsStateChanged()
     }
@@ -83,30 +83,30 @@ final class UsageExchange: NodeFeature {
 
     /// A new peer gets all sheets. When a peer goes, some nodes may have missed its last news.
     func recordsStateChanged() {
-        guard isRunning, let book else { return }
+        guard isRunning, let store else { return }
         let before = exchange(&peers, with: Set(parts.records.peers))
         unpulled.subtract(before.subtracting(peers))
         // The peers may not have noticed that this node has restarted.
         if before.isEmpty, let peer = peers.randomElement() { unpulled.insert(peer) }
         if peers != before { catchUp() }
-        guard peers != before, !book.account.ledger.names.isEmpty else { return }
+        guard peers != before, !store.account.ledger.names.isEmpty else { return }
         tell(peers.subtracting(before))
-        if !before.isSubset(of: peers) { book.hasNews = true }
+        if !before.isSubset(of: peers) { store.hasNews = true }
     }
 
     func render(into metrics: inout MetricsWriter) {
         let help: StaticString = "Stored sheets of usage: one for each running node, and a few for earlier runs."
-        metrics.gauge("piko_usage_sheets", help, UInt64(book?.account.ledger.names.count ?? 0))
+        metrics.gauge("piko_usage_sheets", help, UInt64(store?.account.ledger.names.count ?? 0))
     }
 
     private func tick() {
-        guard let book else { return }
+        guard let store else { return }
         timer.schedule(after: Self.interval)
-        book.count()
-        book.saveIfDue(now: parts.loop.now)
-        tell(exchange(&book.hasNews, with: false) ? peers : untold.intersection(peers))
+        store.count()
+        store.saveIfDue(now: parts.loop.now)
+        tell(exchange(&store.hasNews, with: false) ? peers : untold.intersection(peers))
         catchUp()
-        if mayFold, book.account.ledger.names.count > peers.count + 1 + UsageLedger.endedMax { pullAll { _ in } }
+        if mayFold, store.account.ledger.names.count > peers.count + 1 + UsageLedger.endedMax { pullAll { _ in } }
     }
 
     private func tell(_ receivers: Set<String>) {
@@ -133,10 +133,10 @@ final class UsageExchange: NodeFeature {
 
     /// `done` gets the peer's current run.
     private func pull(from peer: String, first: UInt64 = 0, done: @escaping (Result<UInt64, CallFailure>) -> Void) {
-        guard let book else { return done(.failure(.noClusterKey)) }
-        ask(peer, book.account.ledger.request(from: first)) { [unowned self] result in
+        guard let store else { return done(.failure(.noClusterKey)) }
+        ask(peer, store.account.ledger.request(from: first)) { [unowned self] result in
             if case .success(let page) = result {
-                book.merge(page.sheets)
+                store.merge(page.sheets)
                 if page.next > first { return pull(from: peer, first: page.next, done: done) }
             }
             done(result.map(\.run))
@@ -151,10 +151,10 @@ final class UsageExchange: NodeFeature {
 
     /// Gets the latest sheets of all live peers. That also shows which runs have ended.
     func pullAll(done: @escaping (_ failures: [String: CallFailure]) -> Void) {
-        let known = book?.account.ledger.names ?? []
+        let known = store?.account.ledger.names ?? []
         let asked = parts.records.peers
         Gathering.ask(asked, { pull(from: $0, done: $1) }) { [unowned self] (runs: Gathering<UInt64>) in
-            if runs.failures.isEmpty, mayFold, asked == parts.records.peers { book?.fold(known.subtracting(runs.answers.values)) }
+            if runs.failures.isEmpty, mayFold, asked == parts.records.peers { store?.fold(known.subtracting(runs.answers.values)) }
             done(runs.failures)
         }
     }

@@ -87,25 +87,25 @@ final class ClaimKeeper: NodeFeature, OperationSource {
 
     /// Made when it is first needed: most servers have no claims.
     var policy: ClaimPolicy {
-        if let knownPolicy { return knownPolicy.with(owners.book.held) }
+        if let knownPolicy { return knownPolicy.with(owners.index.held) }
         knownNames = tenantNames()
         let record = config.upstream.tenantsFolder.isEmpty ? nil : knownNames
         var policy = ClaimPolicy(config, owners: lifecycle.setup.owners, recorded: TenantFileLedger(record: record ?? []))
-        policy.claimant = { [store] in store.book[$0]?.endpoint.text }
+        policy.claimant = { [store] in store.index[$0]?.endpoint.text }
         policy.absent = { [owners] in owners.absent() }
         knownPolicy = policy
-        return policy.with(owners.book.held)
+        return policy.with(owners.index.held)
     }
 
     /// The claims that their endpoints may use.
     var permitted: some Sequence<Claim> {
-        let policy = store.book.records.isEmpty ? nil : policy
-        return store.book.records.values.lazy.filter { !$0.isReleased && policy?.target(of: $0) == $0.endpoint.text }
+        let policy = store.index.records.isEmpty ? nil : policy
+        return store.index.records.values.lazy.filter { !$0.isReleased && policy?.target(of: $0) == $0.endpoint.text }
     }
 
     var offers: AgentOffers {
         var claims: [ExactName: [ClaimName]] = [:]
-        for claim in store.book.records.values where !claim.isReleased && (!claim.name.isPort || facts.holds(.use(claim.name))) {
+        for claim in store.index.records.values where !claim.isReleased && (!claim.name.isPort || facts.holds(.use(claim.name))) {
             claims[claim.endpoint, default: []].append(claim.name)
         }
         return AgentOffers(kind: { [facts] in facts.kind(of: $0) }, claims: claims)
@@ -116,7 +116,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         if knownPolicy != nil, knownNames != tenantNames() { configurationChanged() }
     }
 
-    private var hasClaims: Bool { store.book.records.values.contains { !$0.isReleased } }
+    private var hasClaims: Bool { store.index.records.values.contains { !$0.isReleased } }
 
     // MARK: Life
 
@@ -151,8 +151,8 @@ final class ClaimKeeper: NodeFeature, OperationSource {
             hasKey.toggle()
             cluster()?.repeatNotes()
         }
-        changedNames.formUnion(store.book.records.keys)
-        hasLosses = !store.book.records.isEmpty
+        changedNames.formUnion(store.index.records.keys)
+        hasLosses = !store.index.records.isEmpty
         flush()
     }
 
@@ -164,9 +164,9 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         release(where: hasEndedTenant)
         disconnected = disconnected.filter { facts.holds(.use($0.key)) }
         let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
-        let hasExpired = store.change { book, now in
-            for name in used { book.renew(name, now: now) }
-            return book.expire(now: now)
+        let hasExpired = store.change { index, now in
+            for name in used { index.renew(name, now: now) }
+            return index.expire(now: now)
         }
         if hasExpired { cluster()?.repeatNotes() }
         store.saveRenewals()
@@ -179,7 +179,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         for case .kind(let endpoint, .tls) in facts.all { facts.agentsChanged(of: endpoint) }
         for note in cluster()?.ownNotes ?? [] {
             switch note {
-            case .claim(let claim): cluster()?.publish(note, isPresent: store.book.records[claim.name] == claim)
+            case .claim(let claim): cluster()?.publish(note, isPresent: store.index.records[claim.name] == claim)
             case .fact(let fact): publish(fact)
             case .device, .demand, .listener, .stopped: break
             }
@@ -190,8 +190,8 @@ final class ClaimKeeper: NodeFeature, OperationSource {
 
     /// Frees these claims on all nodes.
     func release(where isMeant: (Claim) -> Bool) {
-        for claim in store.book.records.values.filter({ !$0.isReleased && isMeant($0) }) {
-            store.change { book, now in _ = book.release(claim.name, now: now) }
+        for claim in store.index.records.values.filter({ !$0.isReleased && isMeant($0) }) {
+            store.change { index, now in _ = index.release(claim.name, now: now) }
             operatorView.logRelease(of: claim)
         }
     }
@@ -206,7 +206,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
     /// A tenant's streams end with its permission to claim. Only a record frees the name too: files may differ between nodes.
     private func endWithdrawnClaims(since before: ClaimPolicy) {
         let policy = policy
-        for claim in store.book.records.values where before.tenantMayHold(claim) == true && policy.tenantMayHold(claim) == false {
+        for claim in store.index.records.values where before.tenantMayHold(claim) == true && policy.tenantMayHold(claim) == false {
             var order = DisconnectOrder(number: Random.number())
             order.tenant = claim.tenant
             order.endpoint = TokenDigest.endpoint(Array(NameSearch.ownName(claim.endpoint.text).utf8))
@@ -217,8 +217,8 @@ final class ClaimKeeper: NodeFeature, OperationSource {
 
     private func usersChanged(_ users: Set<UInt64>) {
         // Streams on data connections outlive their tunnel. Another node may have released the claim a moment ago.
-        let rules = UserClaims(owners: owners.book)
-        for claim in store.book.records.values where !claim.isReleased || facts.holds(.use(claim.name)) {
+        let rules = UserClaims(owners: owners.index)
+        for claim in store.index.records.values where !claim.isReleased || facts.holds(.use(claim.name)) {
             guard let user = rules.user(of: claim), users.contains(user.id), user.access.hasLost(claim.name) else { continue }
             guard disconnected.updateValue(claim.granted, forKey: claim.name) != claim.granted else { continue }
             var order = DisconnectOrder(number: Random.number())
@@ -229,15 +229,15 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         }
         releaseUnowned(of: users)
         // Beside tenants' files, a claim leads nowhere until its user is known.
-        let names = Set(users.compactMap { owners.book.users[$0]?.name })
+        let names = Set(users.compactMap { owners.index.users[$0]?.name })
         guard config.upstream.hasFileTenants else { return }
-        changedNames.formUnion(store.book.records.filter { names.contains(OwnerName.firstWord(of: $1.endpoint.text) ?? "") }.keys)
+        changedNames.formUnion(store.index.records.filter { names.contains(OwnerName.firstWord(of: $1.endpoint.text) ?? "") }.keys)
         flushSoon()
     }
 
     /// A claim may arrive before the grant that permits it, so a young one is judged only if its user has just changed.
     private func releaseUnowned(of changed: Set<UInt64>) {
-        let (rules, now) = (UserClaims(owners: owners.book), ClaimStore.now)
+        let (rules, now) = (UserClaims(owners: owners.index), ClaimStore.now)
         guard !rules.owners.users.isEmpty || !rules.owners.ended.isEmpty else { return }
         release { claim in
             if rules.hasEnded(claim) { return true }
@@ -273,46 +273,46 @@ final class ClaimKeeper: NodeFeature, OperationSource {
     private func decide(_ line: OfferLine, grants: Bool, subject: UInt64? = nil) -> Result<[Claim], ClaimRefusal> {
         guard line.offer.offer.hasClaims else { return .success([]) }
         let reason: ClaimRefusal.Reason? = grants ? blocker : .upgrading
-        let (rules, policy, now) = (UserClaims(owners: owners.book), policy, ClaimStore.now)
+        let (rules, policy, now) = (UserClaims(owners: owners.index), policy, ClaimStore.now)
         func isUnused(_ claim: Claim) -> Bool { !claim.isReleased && !facts.isCurrent(.use(claim.name)) }
         func mayTakeOver(_ claim: Claim) -> Bool {
             isUnused(claim) && rules.isOwn(claim, holder: line.offer.holder, subject: subject, endpoint: line.endpoint)
         }
         // The subject's own come first. A tenant's other tokens may have ended, and must not use up its share.
-        func spare(in book: ClaimBook, at limit: ClaimRefusal.Reason) -> [Claim] {
-            let unused = book.records.values.filter { isUnused($0) && !line.offer.offer.names.contains($0.name) }
+        func spare(in index: ClaimIndex, at limit: ClaimRefusal.Reason) -> [Claim] {
+            let unused = index.records.values.filter { isUnused($0) && !line.offer.offer.names.contains($0.name) }
             let own = unused.filter(mayTakeOver)
             // A tenant's token has the tenant's limit by default, and then reaches both at once.
             let isTenantFull = limit == .tenantLimit || line.offer.countMax >= policy.countMax(of: line.endpoint)
             return own.isEmpty && isTenantFull ? unused.filter { $0.tenant == Claim.tenant(of: line.endpoint) } : own
         }
         // The owner's unused claims give way, one by one. Only this copy releases them: the new claims win by their later round.
-        var book = store.book
+        var index = store.index
         var dropped: [Claim] = []
         while true {
             do throws(ClaimRefusal) {
-                let claims = try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
+                let claims = try index.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
                 // The worker may have checked the token just before the user's record changed.
-                let (access, hasEnded) = (owners.book.users[line.offer.holder]?.access, owners.book.ended.contains(line.offer.holder))
+                let (access, hasEnded) = (owners.index.users[line.offer.holder]?.access, owners.index.ended.contains(line.offer.holder))
                 guard let lost = claims.first(where: { hasEnded || access?.hasLost($0.name) == true }) else {
                     if !dropped.isEmpty { release { dropped.contains($0) } }
-                    return .success(claims.map { book[$0.name] == nil ? TenantClaimTags.marking($0, in: config) : $0 })
+                    return .success(claims.map { index[$0.name] == nil ? TenantClaimTags.marking($0, in: config) : $0 })
                 }
                 return .failure(ClaimRefusal(.token, lost.name))
             } catch {
                 if grants, error.reason == .tokenLimit || error.reason == .tenantLimit {
-                    let unused = spare(in: book, at: error.reason)
+                    let unused = spare(in: index, at: error.reason)
                     guard let oldest = unused.min(by: { ($0.heldUntil, $0.granted) < ($1.heldUntil, $1.granted) }) else {
                         return .failure(error)
                     }
-                    _ = book.release(oldest.name, now: now)
+                    _ = index.release(oldest.name, now: now)
                     dropped.append(oldest)
                     continue
                 }
-                var rivals = error.reason == .noFreePort ? book.records.values.filter(\.name.isPort) : []
-                if error.reason == .taken, let claim = error.name.flatMap({ book[$0] }) { rivals = [claim] }
+                var rivals = error.reason == .noFreePort ? index.records.values.filter(\.name.isPort) : []
+                if error.reason == .taken, let claim = error.name.flatMap({ index[$0] }) { rivals = [claim] }
                 guard let own = rivals.filter(mayTakeOver).map(\.name).min() else { return .failure(error) }
-                _ = book.release(own, now: now)
+                _ = index.release(own, now: now)
             }
         }
     }
@@ -321,7 +321,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
     func register(_ process: WorkerProcess, _ tunnel: UInt64, _ endpoint: String, _ kind: TunnelKind, _ quotas: TunnelQuotas) -> Bool {
         if facts.isFading, kind != .dataConnections {
             for kind in [EndpointKind.tcp, .udp] { facts.cutShort(.kind(ExactName(endpoint), kind)) }
-            for port in store.book.ports(of: endpoint) { facts.cutShort(.use(port)) }
+            for port in store.index.ports(of: endpoint) { facts.cutShort(.use(port)) }
         }
         guard let line = process.link.receivedFields.lines(.offers).first.flatMap(OfferLine.init), line.tunnel == tunnel,
             ExactName(line.endpoint) == ExactName(endpoint)
@@ -397,7 +397,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
     }
 
     private func grant(_ claims: [Claim], _ line: OfferLine, at worker: UInt32) {
-        for claim in claims where store.book[claim.name]?.endpoint != claim.endpoint {
+        for claim in claims where store.index[claim.name]?.endpoint != claim.endpoint {
             store.promise(claim.name)
             counters.count(.granted)
             log.info(.upstream, "claim granted") {
@@ -445,10 +445,10 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         log.warn(.upstream, "claim lost; the tunnel is closed") {
             $0.field("claim", name?.phrase ?? "port")
             $0.field("endpoint-id", endpoint)
-            if let owner = name.flatMap({ store.book[$0] }) { $0.field("owner", owner.endpoint.text) }
+            if let owner = name.flatMap({ store.index[$0] }) { $0.field("owner", owner.endpoint.text) }
         }
         // The owner's claim turned up while the agent waited for its answer.
-        if holdings[worker]?[tunnel]?.isWaiting == true, let name, !name.isPort, store.book[name]?.endpoint.text ?? endpoint != endpoint {
+        if holdings[worker]?[tunnel]?.isWaiting == true, let name, !name.isPort, store.index[name]?.endpoint.text ?? endpoint != endpoint {
             return refuse(tunnel, at: worker, endpoint, ClaimVerdict(ClaimRefusal(.taken, name)))
         }
         let message = "\(ClaimRefusal.prefix)\(name?.phrase ?? "a port"): it was just lost"
@@ -468,7 +468,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         hasLosses = false
         for (worker, tunnels) in holdings {
             for (tunnel, holding) in tunnels {
-                let lost = holding.names.first { store.book[$0].flatMap(policy.target).map(ExactName.init) != holding.endpoint }
+                let lost = holding.names.first { store.index[$0].flatMap(policy.target).map(ExactName.init) != holding.endpoint }
                 if let lost { takeAway(tunnel, at: worker, holding.endpoint.text, lost) }
             }
         }
@@ -486,8 +486,8 @@ final class ClaimKeeper: NodeFeature, OperationSource {
             guard isPresent, hasKey else { break }
             store.merge([claim])
             // A node that was cut off may have granted it after its owner ended.
-            guard store.book[claim.name] == claim else { break }
-            if UserClaims(owners: owners.book).hasEnded(claim) || hasEndedTenant(claim) { release { $0 == claim } }
+            guard store.index[claim.name] == claim else { break }
+            if UserClaims(owners: owners.index).hasEnded(claim) || hasEndedTenant(claim) { release { $0 == claim } }
         case .note(.fact(let fact), let node, let isPresent): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
         case .note, .membersChanged: return
         }
@@ -503,7 +503,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
 
     private func update(of name: ClaimName) -> ClaimUpdate {
         // A port is open only while an agent claims it. An endpoint whose agents come back without --port must not stay exposed.
-        .owner(name, name.isPort && !facts.holds(.use(name)) ? nil : store.book[name].flatMap { policy.target(of: $0) })
+        .owner(name, name.isPort && !facts.holds(.use(name)) ? nil : store.index[name].flatMap { policy.target(of: $0) })
     }
 
     private func update(of fact: AgentFact) -> ClaimUpdate {
@@ -515,7 +515,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
 
     /// Sends the whole table to a worker that is new, or new to this supervisor.
     func workerJoined(_ process: WorkerProcess) {
-        send([.begin] + store.book.records.keys.map(update(of:)) + facts.all.map(update(of:)) + [.end], to: [process])
+        send([.begin] + store.index.records.keys.map(update(of:)) + facts.all.map(update(of:)) + [.end], to: [process])
     }
 
     private func flushSoon() {
@@ -558,7 +558,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
 extension ClaimKeeper: FeatureClaims {
     var localHosts: [(host: String, endpoint: String, token: UInt64)] {
         facts.local.keys.compactMap { fact in
-            guard case .use(.host(let host)) = fact, let claim = store.book[.host(host)] else { return nil }
+            guard case .use(.host(let host)) = fact, let claim = store.index[.host(host)] else { return nil }
             return (host, claim.endpoint.text, claim.holder)
         }
     }

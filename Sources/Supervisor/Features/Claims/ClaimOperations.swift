@@ -42,7 +42,7 @@ struct ClaimOperations: OperationSource {
     }
 
     private var claims: [ClaimDocument] {
-        keeper.store.book.records.values.filter { !$0.isReleased }.sorted { $0.name < $1.name }.map(document)
+        keeper.store.index.records.values.filter { !$0.isReleased }.sorted { $0.name < $1.name }.map(document)
     }
 
     private var routes: [RouteDocument] {
@@ -115,8 +115,8 @@ struct ClaimOperations: OperationSource {
         guard lifecycle.machine.isServing, !lifecycle.isFrozen else {
             throw Refusal(.conflict, "the node is \(lifecycle.machine.stateName)")
         }
-        for name in names where keeper.store.book[name] == nil { throw Self.unclaimed(name.phrase) }
-        let released = keeper.store.change { book, now in names.compactMap { book.release($0, now: now) } }
+        for name in names where keeper.store.index[name] == nil { throw Self.unclaimed(name.phrase) }
+        let released = keeper.store.change { index, now in names.compactMap { index.release($0, now: now) } }
         keeper.flush()
         for claim in released { logRelease(of: claim) }
         keeper.store.file.save { [file = keeper.store.file] _ in

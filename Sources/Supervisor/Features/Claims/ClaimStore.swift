@@ -6,17 +6,17 @@ import PikoGossip
 import PikoOwners
 import PikoReactor
 
-/// The book of claims with its two copies.
+/// The index of claims with its two copies.
 final class ClaimStore {
     private let cluster: () -> Cluster?
-    private(set) var book = ClaimBook()
+    private(set) var index = ClaimIndex()
     let file: StateFile
     /// Whether a claim was renewed or has expired since the last save.
     private var hasMinorChanges = false
     /// The names that this node has granted and the disk does not have yet.
     private var unsaved: Set<ClaimName> = []
     /// Receives every change after it is published.
-    var changed: (ClaimBook.Change) -> Void = { _ in }
+    var changed: (ClaimIndex.Change) -> Void = { _ in }
 
     init(in folder: StateFolder, cluster: @escaping () -> Cluster?) {
         self.cluster = cluster
@@ -26,18 +26,18 @@ final class ClaimStore {
             merge(claims)
             return damaged > 0 ? .incomplete("skipped damaged lines in the file of claims") : .merged
         }
-        file.contents = { [unowned self] in ClaimFile.body(of: book.records.values) }
+        file.contents = { [unowned self] in ClaimFile.body(of: index.records.values) }
     }
 
     /// Milliseconds since 1970.
     static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000 }
 
-    func merge(_ claims: [Claim]) { change { book, now in for claim in claims { book.merge(claim, now: now) } } }
+    func merge(_ claims: [Claim]) { change { index, now in for claim in claims { index.merge(claim, now: now) } } }
 
-    /// Runs `body` on the book, then publishes and saves what has changed.
-    func change<Value>(_ body: (inout ClaimBook, _ now: UInt64) -> Value) -> Value {
-        let value = body(&book, Self.now)
-        for change in book.takeChanges() {
+    /// Runs `body` on the index, then publishes and saves what has changed.
+    func change<Value>(_ body: (inout ClaimIndex, _ now: UInt64) -> Value) -> Value {
+        let value = body(&index, Self.now)
+        for change in index.takeChanges() {
             if let new = change.new { cluster()?.publish(.claim(new), isPresent: true) }
             if let old = change.old { cluster()?.publish(.claim(old), isPresent: false) }
             // A mere renewal waits for the next regular save.
@@ -60,7 +60,7 @@ final class ClaimStore {
     func whenSaved(_ claims: [Claim], _ done: @escaping (_ isSaved: Bool) -> Void) {
         guard claims.contains(where: { unsaved.contains($0.name) }) else { return done(true) }
         file.save { [unowned self] isSaved in
-            if isSaved { unsaved.subtract(claims.filter { book[$0.name]?.granted == $0.granted }.map(\.name)) }
+            if isSaved { unsaved.subtract(claims.filter { index[$0.name]?.granted == $0.granted }.map(\.name)) }
             done(isSaved)
         }
     }

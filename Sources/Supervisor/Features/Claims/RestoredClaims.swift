@@ -34,7 +34,7 @@ final class RestoredClaims {
     /// Does nothing while the node still looks for its peers.
     func decide() {
         guard Self.isInNewCluster || parts.records.progress != .catchingUp, let restored = claims.take() else { return }
-        if Self.isInNewCluster || parts.records.roster.live.isEmpty { store.change { book, now in book.restore(restored, now: now) } }
+        if Self.isInNewCluster || parts.records.roster.live.isEmpty { store.change { index, now in index.restore(restored, now: now) } }
         let path = "\(parts.state.path())/\(ClaimFile.restoredName)"
         store.file.save { [queue] isSaved in
             if isSaved { queue.run(at: path, { FileContents.remove(path) }, then: { _ in }) }

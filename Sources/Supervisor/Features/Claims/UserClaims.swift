@@ -8,7 +8,7 @@ import PikoServerSettings
 
 /// A claim's holder is its user's ID. Nodes without that record name the digest of the token's `sub` instead.
 struct UserClaims {
-    let owners: OwnerBook
+    let owners: UserIndex
 
     private func isByName(_ claim: Claim, _ name: String) -> Bool { claim.holder == TokenDigest.subject(Array(name.utf8)) }
 

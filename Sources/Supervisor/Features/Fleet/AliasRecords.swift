@@ -1,4 +1,4 @@
-// Stores each device's alias as a record under the device's key, and keeps the node's `AliasBook` in step.
+// Stores each device's alias as a record under the device's key, and keeps the node's `AliasIndex` in step.
 
 import PikoControl
 import PikoDocuments
@@ -20,10 +20,10 @@ final class AliasRecords {
         self.owners = owners
     }
 
-    var book: AliasBook { parts.aliases }
+    var index: AliasIndex { parts.aliases }
 
     /// Without the tenant's name.
-    func alias(of device: String) -> String? { book.aliases[device].map(NameSearch.ownName) }
+    func alias(of device: String) -> String? { index.aliases[device].map(NameSearch.ownName) }
 
     func readAll() { for record in parts.records.records(of: Self.kind) { read(record.key) } }
 
@@ -34,12 +34,12 @@ final class AliasRecords {
 
     func set(_ alias: String, of device: String, done: @escaping (WriteOutcome) -> Void) throws(Refusal) {
         let tenant = NameSearch.tenant(device)
-        if let rival = book.rival(of: Self.name(alias, in: tenant), for: device) {
+        if let rival = index.rival(of: Self.name(alias, in: tenant), for: device) {
             let taken = NameSearch.ownName(rival.alias)
             let reason = taken == alias ? "" : ", and no alias may start with another one and a hyphen"
             throw Refusal(.conflict, field: "alias", "\(rival.device) is called \(taken)\(reason); choose another, or rename that device")
         }
-        guard book.aliases[device] != nil || book.aliases.count < Self.countMax else {
+        guard index.aliases[device] != nil || index.aliases.count < Self.countMax else {
             throw Refusal(.conflict, "\(Self.countMax) devices have an alias; remove some with piko fleet name --remove")
         }
         guard let value = owners.marking(JSONValue(fields: ["alias": .string(alias), "tenant": .string(tenant)])) else {
@@ -55,13 +55,13 @@ final class AliasRecords {
 
     /// Frees the aliases of forgotten devices.
     func release(_ devices: [String]) {
-        let changes = devices.filter { book.aliases[$0] != nil }.map { RecordChange.delete(RecordKey(Self.kind, $0)) }
+        let changes = devices.filter { index.aliases[$0] != nil }.map { RecordChange.delete(RecordKey(Self.kind, $0)) }
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
     }
 
     /// Deletes the records of removed tenants.
     private var leftovers: [RecordChange] {
-        guard parts.records.map.count(of: Self.kind) > book.aliases.count else { return [] }
+        guard parts.records.map.count(of: Self.kind) > index.aliases.count else { return [] }
         let ended = parts.records.records(of: Self.kind).filter { owners.hasEnded($0.value.flatMap(JSONValue.init(document:))) == true }
         return ended.map { .delete($0.key) }
     }

@@ -159,7 +159,7 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     func key<Input, Answer>(in call: Call<Input, Answer>) -> String {
         let tenant = call.query["tenant"] ?? ""
         let name = VisibleText.escaping((tenant.isEmpty ? "" : tenant + "/") + call.name)
-        return aliases.book.device(called: name) ?? name
+        return aliases.index.device(called: name) ?? name
     }
 
     func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void) {

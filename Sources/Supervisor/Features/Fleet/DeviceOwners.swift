@@ -58,8 +58,8 @@ final class DeviceOwners {
     /// Whether the subject or the enrolment token's ID is revoked, for the tenant or for everyone.
     func isRevoked(subject: String, enrolment: String, tenant: String) -> Bool {
         func isRevoked(for tenant: String) -> Bool {
-            table.book.isRevoked(Revocation(.subject, subject, tenant: tenant))
-                || table.book.isRevoked(Revocation(.id, enrolment, tenant: tenant))
+            table.index.isRevoked(Revocation(.subject, subject, tenant: tenant))
+                || table.index.isRevoked(Revocation(.id, enrolment, tenant: tenant))
         }
         return isRevoked(for: "") || !tenant.isEmpty && isRevoked(for: tenant)
     }
@@ -67,12 +67,12 @@ final class DeviceOwners {
     /// Whether a user's name keeps devices with this prefix from enrolling.
     func belongsToUser(prefix: String) -> Bool {
         guard let word = OwnerName.firstWord(of: prefix) else { return false }
-        return table.book.users(named: word).contains { table.book.access(of: $0).barsDevices(under: word) }
+        return table.index.users(named: word).contains { table.index.access(of: $0).barsDevices(under: word) }
     }
 
     /// Whether devices with this prefix would start a fleet that gets a user's routes, header values or visitors.
     func wouldInherit(prefix: String) -> Bool {
-        guard let word = OwnerName.firstWord(of: prefix), !table.book.fleets.contains(word) else { return false }
+        guard let word = OwnerName.firstWord(of: prefix), !table.index.fleets.contains(word) else { return false }
         return OwnerName.isCovered(word, by: table.closedToFleets)
     }
 

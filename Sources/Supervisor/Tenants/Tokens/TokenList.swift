@@ -25,7 +25,7 @@ final class TokenList: NodeFeature, OperationSource {
     private let lifecycle: Lifecycle
     private let tenants: TenantStore
     private let table: OwnerTable
-    private var book = TokenBook()
+    private var index = TokenIndex()
     /// Spares a program that makes many tokens the search for room, until any record changes.
     private var fullShares: Set<Share> = []
     private var unlistedCount: UInt64 = 0
@@ -45,12 +45,12 @@ final class TokenList: NodeFeature, OperationSource {
     func start() { recordsChanged(records.records(of: .tenantToken).map(\.key)) }
 
     func recordsChanged(_ keys: [RecordKey]) {
-        book.follow(keys, in: records.map)
+        index.follow(keys, in: records.map)
         fullShares = []
     }
 
     func render(into metrics: inout MetricsWriter) {
-        metrics.gauge("piko_token_records", "Records in the list of tenants' tokens.", UInt64(book.count))
+        metrics.gauge("piko_token_records", "Records in the list of tenants' tokens.", UInt64(index.count))
         metrics.counter("piko_tokens_unlisted_total", "Tenants' tokens that this node made while their list was full.", unlistedCount)
     }
 
@@ -85,7 +85,7 @@ final class TokenList: NodeFeature, OperationSource {
         return { [table] record in
             let token = record.token
             if token.hasExpired(at: now) { return nil }
-            if token.revocations.contains(where: table.book.isRevoked) { return .revoked }
+            if token.revocations.contains(where: table.index.isRevoked) { return .revoked }
             guard digests[token.role, default: []].contains(record.keyDigest) else { return .keyReplaced }
             return token.isExpiring(at: now) ? .expiring : .valid
         }
@@ -110,7 +110,7 @@ final class TokenList: NodeFeature, OperationSource {
         let share = Share(owner: record.owner, isShortLived: record.token.isShortLived)
         if isStoreCrowded || fullShares.contains(share) { return nil }
         let state = judge(for: tenant, at: record.token.created.time)
-        switch book.room(for: record, isDead: { state($0)?.isUsable != true }, isGone: isGone) {
+        switch index.room(for: record, isDead: { state($0)?.isUsable != true }, isGone: isGone) {
         case .free: return RecordKey(.tenantToken, Hex.encode(Random.bytes(8)))
         case .inPlaceOf(let key): return key
         case .full:
@@ -128,7 +128,7 @@ final class TokenList: NodeFeature, OperationSource {
     // MARK: Reading
 
     private func tokens(of name: String, where isWanted: (ListedToken) -> Bool = { _ in true }) -> [RecordKey: ListedToken] {
-        guard let tenant = tenant(named: name), let found = book.byOwner[owner(tenant)] else { return [:] }
+        guard let tenant = tenant(named: name), let found = index.byOwner[owner(tenant)] else { return [:] }
         let state = judge(for: tenant, at: .now)
         return found.compactMapValues { record in
             guard isWanted(record.token), let state = state(record) else { return nil }
@@ -139,7 +139,7 @@ final class TokenList: NodeFeature, OperationSource {
     }
 
     private func tenantNames(withToken isWanted: (ListedToken) -> Bool) -> [String] {
-        let owners = book.byOwner.filter { _, records in records.values.contains { isWanted($0.token) } }
+        let owners = index.byOwner.filter { _, records in records.values.contains { isWanted($0.token) } }
         return Set(owners.keys.map(\.name)).sorted()
     }
 
@@ -195,7 +195,7 @@ final class TokenList: NodeFeature, OperationSource {
         let byTenant = Dictionary(grouping: withoutConnected(due), by: \.tenant)
         let chosen = byTenant.values.flatMap { $0.prefix(Self.problemsPerTenantMax) }.sorted(by: TokenReminder.endsEarlier)
         let problems = chosen.prefix(Self.problemsMax).map(TokenReminder.problem)
-        lastReview = book.count > 1_000 ? (problems, now) : nil
+        lastReview = index.count > 1_000 ? (problems, now) : nil
         return problems
     }
 }

@@ -10,7 +10,7 @@ import PikoServerSettings
 import PikoText
 
 extension RecordKind {
-    /// The name is random, and passes to another token when `TokenBook` reuses the record.
+    /// The name is random, and passes to another token when `TokenIndex` reuses the record.
     static let tenantToken = RecordKind("tenant-token")
 }
 

@@ -14,7 +14,7 @@ public protocol ClaimRules {
 }
 
 /// The claims of a cluster, as one node sees them.
-public struct ClaimBook {
+public struct ClaimIndex {
     /// The text of `old` must be withdrawn from gossip, and the text of `new` published.
     public struct Change: Equatable, Sendable {
         public let name: ClaimName

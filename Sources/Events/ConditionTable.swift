@@ -5,7 +5,7 @@ import PikoHelperJobs
 import PikoTelemetry
 
 /// Also collects what this node has changed, for the store and the other nodes.
-final class ConditionBook {
+final class ConditionTable {
     typealias Table = [Condition.Key: Condition]
 
     private(set) var tables: [Condition.Topic: Table] = [:]

@@ -9,7 +9,7 @@ public import PikoServerSettings
 import PikoText
 
 /// Follows the records change by change.
-public struct OwnerBook {
+public struct UserIndex {
     /// What a batch of records has touched.
     public struct Changes {
         public var users: Set<UInt64> = []
@@ -95,7 +95,7 @@ public struct OwnerBook {
         return "a fleet has devices named \(user.name)-*; revoke the user, and invite another name"
     }
 
-    /// Why the user, or one of its names, does not work. `names` must have this book's `held`.
+    /// Why the user, or one of its names, does not work. `names` must have this index's `held`.
     public func conflict(of user: User, _ names: OwnerMap, _ named: OperatorEndpoints) -> String? {
         if let blocker = blocker(of: user) { return blocker }
         if let service = named.authServices[user.name]?.first {

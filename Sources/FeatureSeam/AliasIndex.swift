@@ -3,7 +3,7 @@
 import PikoDocuments
 
 /// Every name here is TENANT/NAME or NAME. The endpoint DEVICE-ssh has the alias ALIAS-ssh.
-package struct AliasBook: Sendable {
+package struct AliasIndex: Sendable {
     /// By device.
     package private(set) var aliases: [String: String] = [:]
     /// By alias. Two nodes may have given the same one at once.

@@ -6,7 +6,7 @@ import PikoDocuments
 import PikoJSON
 import PikoRecords
 
-struct TokenBook {
+struct TokenIndex {
     struct Limits {
         var perTenant = 512
         var shortLivedPerTenant = 32

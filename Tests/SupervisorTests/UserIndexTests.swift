@@ -14,15 +14,15 @@ import Testing
 private struct Side {
     let name: String
     var map = RecordMap()
-    var book = OwnerBook(RecordMap())
+    var index = UserIndex(RecordMap())
     lazy var imported = FileImport(isFresh: false, file: UInt64(name.utf8.first ?? 1))
 
-    subscript(name: String) -> User? { book.users(named: name).first }
+    subscript(name: String) -> User? { index.users(named: name).first }
 
     mutating func write(_ changes: [RecordChange]) throws {
         if changes.isEmpty { return }
         try map.apply(changes, as: RecordAuthor(node: name, run: UInt64(name.utf8.first ?? 0)))
-        _ = book.follow(changes.map(\.key), in: map)
+        _ = index.follow(changes.map(\.key), in: map)
     }
 
     mutating func invite(_ name: String, id: UInt64) throws {
@@ -39,20 +39,20 @@ private struct Side {
     mutating func take(_ records: [Record]) {
         for record in records {
             map.insert([record])
-            _ = book.follow([record.key], in: map)
+            _ = index.follow([record.key], in: map)
         }
     }
 
     mutating func read(_ list: String, _ files: [String: FileImport.Invited] = [:]) throws {
-        let changes = imported.revocations(try RevocationText(path: "list", bytes: Array(list.utf8)), files, book, now: 500)
+        let changes = imported.revocations(try RevocationText(path: "list", bytes: Array(list.utf8)), files, index, now: 500)
         try write(changes)
-        try write(FileImport.invites(files, book))
+        try write(FileImport.invites(files, index))
         let stored = imported.stored
         imported = try #require(FileImport(stored: stored))
     }
 }
 
-@Suite struct OwnerBookTests {
+@Suite struct UserIndexTests {
     @Test func anEndedUserLeavesNoRecordAndNoConcurrentGrant() throws {
         var left = Side(name: "a")
         var right = Side(name: "b")
@@ -61,15 +61,15 @@ private struct Side {
         try left.invite("ada", id: 2)
         try left.change("ada") { $0.hosts = ["shop.test"] }
         right.take(left.map.all)
-        try left.write(left.book.ending("ada", at: 5))
-        #expect(left.map.count == count && left.book.isRevoked(Revocation(.id, "ada-2")))
+        try left.write(left.index.ending("ada", at: 5))
+        #expect(left.map.count == count && left.index.isRevoked(Revocation(.id, "ada-2")))
 
         var grant = UserChange()
         grant.reach = ["ada*"]
-        try right.write(right.book.binding(grant.records(for: #require(right["bob"]))))
+        try right.write(right.index.binding(grant.records(for: #require(right["bob"]))))
         try right.change("ada") { $0.note = "late" }
         left.take(right.map.all)
-        try left.write(left.book.leftovers(of: 2))
+        try left.write(left.index.leftovers(of: 2))
         #expect(left.map.count == count && left["bob"]?.reach == [])
     }
 
@@ -81,14 +81,14 @@ private struct Side {
         try right.invite("ada", id: losesName ? 3 : 5)
         var grant = UserChange()
         grant.reach = ["ada", "ada-*", "eve-db"]
-        try left.write(left.book.binding(grant.records(for: #require(left["bob"]))))
-        #expect(left.book.access(of: try #require(left["bob"])).reach.sorted() == grant.reach)
+        try left.write(left.index.binding(grant.records(for: #require(left["bob"]))))
+        #expect(left.index.access(of: try #require(left["bob"])).reach.sorted() == grant.reach)
 
         left.take(right.map.all)
         right.take(left.map.all)
-        for book in [left.book, right.book, OwnerBook(left.map)] {
-            let bob = try #require(book.users(named: "bob").first)
-            #expect(book.access(of: bob).reach.sorted() == (losesName ? ["eve-db"] : grant.reach))
+        for index in [left.index, right.index, UserIndex(left.map)] {
+            let bob = try #require(index.users(named: "bob").first)
+            #expect(index.access(of: bob).reach.sorted() == (losesName ? ["eve-db"] : grant.reach))
         }
     }
 
@@ -102,19 +102,20 @@ private struct Side {
         try left.change("bob") { ($0.reach, $0.endpointsMax, $0.isSuspended, $0.hosts) = (["eve-db"], 2, true, ["shop.test"]) }
         try right.change("bob") { ($0.reach, $0.endpointsMax) = (["db", "eve-db", "pump-*"], 5) }
         try right.change("ada") { $0.hosts = ["shop.test"] }
-        try left.write(left.book.ending("eve", at: 9))
+        try left.write(left.index.ending("eve", at: 9))
         try right.write([OwnerRecords.add(User.Invite(id: "eve-late", expiry: nil, isOldKind: true), to: 2)])
         let all = (left.map.all + right.map.all).sorted { $0.key < $1.key }
         for start in all.indices {
             var node = Side(name: "third")
             let order = Array(all[start...] + all[..<start])
             node.take(start % 2 == 0 ? order : order.reversed())
-            #expect(node.book.users == OwnerBook(node.map).users)
+            #expect(node.index.users == UserIndex(node.map).users)
             #expect(node["bob"]?.reach == ["pump-*"] && node["bob"]?.endpointsMax == 2 && node["bob"]?.isSuspended == true)
-            #expect(node.book.users(named: "ada").map { node.book.access(of: $0).standing } == [.active, .blocked] && node["ada"]?.id == 3)
-            #expect(OwnerMap(ServerConfig()).with(node.book.held).grantee(of: .host("shop.test")) == .user("bob"))
-            #expect(node.book.held.contains(.user("ada")) && node.book.held.contains(.user("bob")))
-            #expect(Set(node.book.revoked.map(\.value)) == ["eve-2", "eve-late"])
+            #expect(
+                node.index.users(named: "ada").map { node.index.access(of: $0).standing } == [.active, .blocked] && node["ada"]?.id == 3)
+            #expect(OwnerMap(ServerConfig()).with(node.index.held).grantee(of: .host("shop.test")) == .user("bob"))
+            #expect(node.index.held.contains(.user("ada")) && node.index.held.contains(.user("bob")))
+            #expect(Set(node.index.revoked.map(\.value)) == ["eve-2", "eve-late"])
         }
     }
 
@@ -134,10 +135,10 @@ private struct Side {
     @Test func anEndingCoversTheEarlierInvitesOfALateNode() throws {
         var (early, late) = (Side(name: "early"), Side(name: "late"))
         try early.read("[]", ["ada": .init(ids: ["ada-1"], modified: 10), "bob": .init(ids: ["bob-1"], modified: 10)])
-        for name in ["ada", "bob"] { try early.write(early.book.ending(name, at: 100)) }
+        for name in ["ada", "bob"] { try early.write(early.index.ending(name, at: 100)) }
         late.take(early.map.all)
         try late.read("[]", ["ada": .init(ids: ["ada-2"], modified: 20), "bob": .init(ids: ["bob-2"], modified: 200)])
-        #expect(Set(late.book.revoked.map(\.value)) == ["ada-1", "ada-2", "bob-1"] && late["bob"]?.invites.map(\.id) == ["bob-2"])
+        #expect(Set(late.index.revoked.map(\.value)) == ["ada-1", "ada-2", "bob-1"] && late["bob"]?.invites.map(\.id) == ["bob-2"])
     }
 
     @Test func aLineEndsItsUserOnlyIfTheCommandWroteIt() throws {
@@ -145,11 +146,11 @@ private struct Side {
         let files = ["ada": FileImport.Invited(ids: ["ada-1"], modified: 10)]
         for (list, isRevoked) in [("[]", false), ("- jti: ada-1", true), ("[]", false)] {
             try node.read(list, files)
-            #expect(node.book.isRevoked(Revocation(.id, "ada-1")) == isRevoked && node["ada"] != nil)
+            #expect(node.index.isRevoked(Revocation(.id, "ada-1")) == isRevoked && node["ada"] != nil)
         }
         try node.read("- jti: ada-1  # ends its user")
         try node.read("[]")
-        #expect(node.book.isRevoked(Revocation(.id, "ada-1")) && node["ada"] == nil)
+        #expect(node.index.isRevoked(Revocation(.id, "ada-1")) && node["ada"] == nil)
     }
 
     @Test(arguments: ["[]", "# mine\n[]\n", "# mine\n- sub: x", "- sub: x\r\n"]) func copiesLeaveTheOperatorsText(text: String) throws {
@@ -157,11 +158,11 @@ private struct Side {
         let odd = Revocation(.subject, "a\" #b: {é}\\", tenant: "123")
         try node.write([OwnerRecords.revoke(odd)])
         var list = try RevocationText(path: "list", bytes: Array(text.utf8))
-        _ = list.copy(from: node.book)
+        _ = list.copy(from: node.index)
         var read = try RevocationText(path: "list", bytes: list.bytes())
         #expect(try read.own == list.own && read.copied == [odd] && list.bytes().starts(with: "# mine".utf8) == text.hasPrefix("#"))
         // Lost records take nothing out of the file.
-        #expect(read.copy(from: OwnerBook(RecordMap())) == false)
+        #expect(read.copy(from: UserIndex(RecordMap())) == false)
     }
 
     @Test(arguments: ["", "- sub: x\n"]) func linesForAFormerRollbackRevokeNothing(own: String) throws {

@@ -9,7 +9,7 @@ import PikoTelemetry
 import PikoText
 
 /// Only a node with a cluster key has one.
-final class UsageBook {
+final class UsageStore {
     private(set) var account: UsageAccount
     private(set) var owners: UsageOwners
     /// Whether the other nodes lack something that this one has counted.
