@@ -107,7 +107,7 @@ final class ConditionTable {
                 case .outage: condition.isOpen && now - condition.since > EventArchive.keptTime
                 case .failing, .slow, .problem: !condition.isOpen && now - condition.since > EventArchive.keptTime
                 case .token: now - condition.tokenEnd > .days(1)
-                case .message: !condition.isOpen && now - condition.since > Outbox.patience
+                case .message: !condition.isOpen && now - condition.since > Outbox.ageMax
                 }
             }
             for key in old.keys { tables[topic]?[key] = nil }

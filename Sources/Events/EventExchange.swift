@@ -162,7 +162,7 @@ final class EventExchange {
         peers[node]?.backlog = lines.count == peer.backlog.count ? [] : peer.backlog.dropFirst(lines.count)
         peers[node]?.isDue = lines.count < peer.backlog.count
         peers[node]?.isSending = true
-        parts.calls.callPatiently(node, Self.newsCall, lines.reduce(into: []) { $0 += $1 }) { [unowned self] result in
+        parts.calls.callWithRetries(node, Self.newsCall, lines.reduce(into: []) { $0 += $1 }) { [unowned self] result in
             peers[node]?.isSending = false
             guard case .failure = result else { return send(to: node) }
             peers[node]?.hasGap = true
@@ -237,7 +237,7 @@ final class EventExchange {
         if page == 0 { peers[node]?.needsPull = false }
         peers[node]?.isPulling = true
         let request = JSONValue(fields: ["page": .count(page), "pages": .count(count)])
-        parts.calls.callPatiently(node, Self.tableCall, request.documentBytes) { [unowned self] result in
+        parts.calls.callWithRetries(node, Self.tableCall, request.documentBytes) { [unowned self] result in
             peers[node]?.isPulling = false
             guard let answer = try? result.get(), let count = answer.first else {
                 peers[node]?.needsPull = true

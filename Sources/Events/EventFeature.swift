@@ -114,7 +114,7 @@ package final class EventFeature: NodeFeature, OperationSource {
         visits.start(node: parts.nodeID)
         saved = (conditions.version, parts.loop.now)
         lastTick = parts.loop.now
-        outages.patientUntil = UnixTime.now + OutageWatch.startPatience
+        outages.graceUntil = UnixTime.now + OutageWatch.startGrace
         noteWatching()
         configurationChanged()
         peers.start()

@@ -53,7 +53,7 @@ package protocol FeatureCalls: AnyObject {
 
     func serve(_ name: String, _ service: @escaping Service)
     func call(_ node: String, _ service: String, _ body: [UInt8], timeout: Duration, done: @escaping Completion)
-    func callPatiently(_ node: String, _ service: String, _ body: [UInt8], done: @escaping Completion)
+    func callWithRetries(_ node: String, _ service: String, _ body: [UInt8], done: @escaping Completion)
 }
 
 /// The routing table, for reading. Local means at this node, and remote at the others.

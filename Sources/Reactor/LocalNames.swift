@@ -2,7 +2,7 @@
 
 extension Resolution {
     /// How long the system may take to say otherwise.
-    private static let localPatience = Duration.seconds(1)
+    private static let localTimeout = Duration.seconds(1)
 
     /// Answers with loopback unless the system knows the name. A hosts file or a container's network may give it another address.
     static func local(
@@ -20,7 +20,7 @@ extension Resolution {
             completion(.success((try? result.get()) ?? loopback))
         }
         running = resolution
-        timer.schedule(after: localPatience)
+        timer.schedule(after: localTimeout)
         resolution.start(host: host, port: port)
         return resolution
     }

@@ -60,10 +60,10 @@ public final class Replica {
     public static let tickInterval = Duration.milliseconds(250)
     private static let pullsMax = 4
     /// A pull that is silent for this long no longer holds up pulls from other peers.
-    private static let pullPatience = Duration.milliseconds(500)
+    private static let pullTimeout = Duration.milliseconds(500)
     /// Gossip may show a write before its push arrives. The writer makes a handshake with each peer, so many peers take longer.
     /// A change whose push is lost must still apply within two seconds.
-    private var pushPatience: Duration { .milliseconds(min(max(400, 100 * peers.count), 1_200)) }
+    private var pushTimeout: Duration { .milliseconds(min(max(400, 100 * peers.count), 1_200)) }
     private static let ownDigestsMax = 256
     private static let retryTime = Duration.seconds(1)
     private static let recheckTime = Duration.seconds(30)
@@ -232,7 +232,7 @@ public final class Replica {
         guard let compared = peer.compared else { return asked + Self.retryTime <= host.now }
         if peer.failure == nil {
             if let since = peer.behindSince { return max(since, asked) + Self.recheckTime <= host.now }
-            if let since = peer.aheadSince, host.now < since + pushPatience { return false }
+            if let since = peer.aheadSince, host.now < since + pushTimeout { return false }
         }
         return compared.theirs != peer.digest || asked + Self.recheckTime <= host.now
     }
@@ -250,7 +250,7 @@ public final class Replica {
     private func startPull() {
         compareDigests()
         let running = peers.filter { $0.pull != nil }.compactMap(\.lastAsked)
-        guard running.count < Self.pullsMax, running.allSatisfy({ $0 + Self.pullPatience <= host.now }) else { return }
+        guard running.count < Self.pullsMax, running.allSatisfy({ $0 + Self.pullTimeout <= host.now }) else { return }
         let never = Instant(nanoseconds: 0)
         guard let peer = peers.filter(isDue).min(by: { $0.lastAsked ?? never < $1.lastAsked ?? never }) else { return }
         peer.pull = RecordPull()

@@ -113,7 +113,7 @@ extension DepartureTests {
         let ended = loop.skip(upTo: ends ? .seconds(10) : .milliseconds(1_500)) { serviceUser.hasEnded || serviceUser.failure != nil }
         #expect(ended == ends)
         #expect(connection.outcomes == (ended ? [.client] : []))
-        if ended, !isFromOurs { #expect(loop.now - began >= Departure.patience) }
+        if ended, !isFromOurs { #expect(loop.now - began >= Departure.timeout) }
         connection.close()
     }
 }

@@ -10,7 +10,7 @@ internal import PikoTransport
 /// Counts who holds a slot at one service, and passes each free slot to the request that has waited longest.
 final class SlotQueue {
     /// The waiting requests give up when no slot has come free for this long. Event streams can hold theirs for ever.
-    private static let patience = Duration.seconds(5)
+    private static let waitTimeout = Duration.seconds(5)
     private static let closesMax = 256
 
     private let loop: Loop
@@ -80,7 +80,7 @@ final class SlotQueue {
     private func startRound() {
         round += 1
         awaited = requests
-        timer?.schedule(after: Self.patience)
+        timer?.schedule(after: Self.waitTimeout)
     }
 
     private func giveUp() {

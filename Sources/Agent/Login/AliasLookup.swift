@@ -8,7 +8,7 @@ internal import PikoReactor
 
 enum AliasLookup {
     private static let flag = "alias"
-    private static let patience = Duration.seconds(20)
+    private static let timeout = Duration.seconds(20)
 
     /// The `piko connect` without the flag, and with the endpoint's own name.
     static func resolve(_ given: Invocation, environment: [String: String]) throws(ProgramError) -> Invocation {
@@ -31,7 +31,7 @@ enum AliasLookup {
 
     /// A busy server gives an empty, incomplete list, so that is asked again.
     private static func endpoint(called alias: String, profile: String?, environment: [String: String]) throws(ProgramError) -> String {
-        let deadline = SystemClock.now + patience
+        let deadline = SystemClock.now + timeout
         repeat {
             let answer: JSONValue = try LoginStatus.reach(filter: alias, profile: profile, environment: environment)
             if let error = answer["error"]?.string { throw ProgramError("cannot look up \(alias): \(error)") }

@@ -19,10 +19,10 @@ struct SlotMachine {
     }
 
     /// A connection is overdue after this time, plus 1.5 times `usualAnswerTime`.
-    private static let patienceMin = Duration.milliseconds(100)
+    private static let timeoutMin = Duration.milliseconds(100)
     private static let answerTimesMax = 5
     /// Both signs can mislead. So a connection also becomes overdue after this time, if another has been idle for `spareAfter`.
-    private static let patienceMax = Duration.milliseconds(2_500)
+    private static let timeoutMax = Duration.milliseconds(2_500)
     private static let spareAfter = Duration.milliseconds(500)
     /// This permits 5,000 closes in any minute.
     static let burstMax = 2_000
@@ -31,7 +31,7 @@ struct SlotMachine {
     private var nextTicket: Ticket = 0
     /// Tickets from this one on have been neither overdue nor overtaken.
     private var firstFresh: Ticket = 0
-    /// Tickets from this one on have not been judged by `patienceMax`.
+    /// Tickets from this one on have not been judged by `timeoutMax`.
     private var firstUnexpired: Ticket = 0
     private var overdue: Set<Ticket> = []
     /// The first ticket that was issued after the latest one became overdue.
@@ -74,7 +74,7 @@ struct SlotMachine {
     /// Whether an answer on this connection follows soon on a close that it has waited for.
     func wasLetIn(_ ticket: Ticket, now: Instant) -> Bool {
         guard let closedAt, let since = waitingSince[ticket] else { return false }
-        return since < closedAt && now - closedAt < Self.patienceMax
+        return since < closedAt && now - closedAt < Self.timeoutMax
     }
 
     /// The service has accepted this connection, and so probably all earlier ones.
@@ -104,9 +104,9 @@ struct SlotMachine {
     /// What to do with the oldest idle connection. No answer can take less than `fastest`.
     mutating func decide(idleSince: Instant, fastest: Duration = .zero, now: Instant) -> Decision {
         let usual = usualAnswerTime ?? fastest
-        firstFresh = markOverdue(from: firstFresh, after: Self.patienceMin + usual * 3 / 2, now: now)
+        firstFresh = markOverdue(from: firstFresh, after: Self.timeoutMin + usual * 3 / 2, now: now)
         if now - idleSince >= Self.spareAfter {
-            firstUnexpired = markOverdue(from: firstUnexpired, after: Self.patienceMax, now: now)
+            firstUnexpired = markOverdue(from: firstUnexpired, after: Self.timeoutMax, now: now)
             firstFresh = max(firstFresh, firstUnexpired)
             if hasCloseHelped, let oldest = waitingSince.keys.min(), oldest < firstUnexpired { closesDue = max(closesDue, 1) }
             hasCloseHelped = false
@@ -119,9 +119,9 @@ struct SlotMachine {
     }
 
     /// Returns the first ticket that has not waited so long.
-    private mutating func markOverdue(from first: Ticket, after patience: Duration, now: Instant) -> Ticket {
+    private mutating func markOverdue(from first: Ticket, after timeout: Duration, now: Instant) -> Ticket {
         var ticket = first
-        while let since = waitingSince[ticket], now - since >= patience {
+        while let since = waitingSince[ticket], now - since >= timeout {
             overdue.insert(ticket)
             repeatsLeft += 1
             closesDue = min(closesDue + 1, overdue.count)

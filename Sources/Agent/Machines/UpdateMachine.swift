@@ -84,7 +84,7 @@ struct UpdateMachine {
     }
 
     /// How long each program gets before the other one has its turn.
-    static let patience = Duration.seconds(600)
+    static let timeout = Duration.seconds(600)
     /// How long after its trial a program waits for the order to come again. A dead tunnel would look connected for longer than a trial.
     static let confirmationTime = Duration.seconds(30)
     /// From SIGUSR2 to SIGKILL.
@@ -175,7 +175,7 @@ struct UpdateMachine {
         case (.starting, .began):
             phase = .idle
             if ownDigest == nil, !foundMark { return kept.verdict == .nothing ? [] : tryKept(facts(), now) }
-            if !isOwnKept { changeAt = now + Self.patience }
+            if !isOwnKept { changeAt = now + Self.timeout }
             return []
         case (.trial(let order, let end), .update(let id, _, _)) where id == order.id && now >= end:
             phase = .keeping(order)
@@ -190,7 +190,7 @@ struct UpdateMachine {
         case (_, .finished(let failure)):
             return finished(failure, facts, now)
         case (.handingOver(let order?), .handedOver):
-            phase = .guarding(until: now + order.trial + Self.patience, hasAsked: false)
+            phase = .guarding(until: now + order.trial + Self.timeout, hasAsked: false)
             return ownDigest == nil ? [] : [.releasePredecessor]
         case (_, .handedOver):
             return leave(to: .ended) + (ownDigest == nil ? [] : [.releasePredecessor])
@@ -291,7 +291,7 @@ struct UpdateMachine {
         case .handingBack(let revert):
             phase = .idle
             if let revert { conclude(revert, UpdateFailure("the installed program did not start: \(reason)")) }
-            if !isOwnKept { changeAt = now + Self.patience }
+            if !isOwnKept { changeAt = now + Self.timeout }
             if offlineSince != nil { offlineSince = now }
             return []
         default:
@@ -306,7 +306,7 @@ struct UpdateMachine {
 
     // MARK: Time
 
-    private var offlineLimit: Instant { ownDigest == nil ? .never : (offlineSince ?? .never) + Self.patience }
+    private var offlineLimit: Instant { ownDigest == nil ? .never : (offlineSince ?? .never) + Self.timeout }
 
     private mutating func timeIsOver(_ facts: () -> UpdateFacts, _ now: Instant) -> [Action] {
         switch phase {
@@ -341,7 +341,7 @@ struct UpdateMachine {
 
     private mutating func postponeKept(_ reason: String, _ now: Instant) -> [Action] {
         phase = .idle
-        changeAt = now + Self.patience
+        changeAt = now + Self.timeout
         return [.explain(whyNotKept: reason)]
     }
 

@@ -85,7 +85,7 @@ final class ProgramDownload {
             return finished(error)
         }
         size += bytes.count
-        givesUpAt = loop.now + UpdateMachine.patience
+        givesUpAt = loop.now + UpdateMachine.timeout
         if loop.now >= reportsAt {
             reportsAt = loop.now + Self.reportTime
             progressed(size * 100 / total)

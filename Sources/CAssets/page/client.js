@@ -43,10 +43,10 @@ const PLAIN = { header: "Authorization", credentials: "omit" };
 /** A relative URL would inherit the user and password of the page's own, and fetch refuses those. */
 const absolute = (target) => new URL(target, location.origin + location.pathname).href;
 
-function request(target, patience, { header, credentials }, token, { headers = {}, ...options } = {}) {
+function request(target, timeout, { header, credentials }, token, { headers = {}, ...options } = {}) {
   return fetch(absolute(target), {
     ...options, headers: token ? { ...headers, [header]: `Bearer ${token}` } : headers,
-    credentials, cache: "no-store", redirect: "manual", signal: AbortSignal.timeout(patience),
+    credentials, cache: "no-store", redirect: "manual", signal: AbortSignal.timeout(timeout),
   });
 }
 
@@ -74,17 +74,17 @@ function styleFor(token) {
   return found.style;
 }
 
-async function send(target, patience, options) {
+async function send(target, timeout, options) {
   const { token } = session;
   let answer;
   try {
-    answer = await request(target, patience, await styleFor(token), token, options);
+    answer = await request(target, timeout, await styleFor(token), token, options);
     if (answer.ok && session.token && answer.headers.has("x-piko-admin-host")) {
       withStorage((storage) => storage.setItem(STORED_KEY, session.token));
     }
     if (answer.ok) return await answer.json();
   } catch (error) {
-    throw new Refusal(0, error.name === "TimeoutError" ? `no answer within ${patience / 1000} s` : "no connection");
+    throw new Refusal(0, error.name === "TimeoutError" ? `no answer within ${timeout / 1000} s` : "no connection");
   }
   if (answer.type === "opaqueredirect") throw new Refusal(0, "a proxy redirects the request; reload the page to log in there");
   const body = await answer.json().catch(() => ({}));

@@ -28,7 +28,7 @@ struct OrderProgress {
 
     static let downloadsMax = 100
     /// A device gives up after ten minutes without a byte, and then says why.
-    private static let downloadPatience = Duration.seconds(660)
+    private static let downloadTimeout = Duration.seconds(660)
     /// One for each percent, and a few others. A device can't hold the command longer by inventing more.
     private static let stagesMax = 110
     private static let unknownOrder = "this agent does not know the order; update it"
@@ -36,7 +36,7 @@ struct OrderProgress {
     private let downloads: Bool
     private let changesProgram: Bool
     /// How long a device may go without progress, apart from its download.
-    private let patience: Duration
+    private let timeout: Duration
     private var queue: ArraySlice<String>
     private var running: [String: Running] = [:]
     private(set) var outcomes: [String: Outcome] = [:]
@@ -44,10 +44,10 @@ struct OrderProgress {
     init(_ action: FleetOrder.Action, for devices: [String]) {
         queue = devices[...]
         switch action {
-        case .apply(_, _, let trial): (downloads, changesProgram, patience) = (false, false, .seconds(trial + 20))
-        case .update(_, let trial): (downloads, changesProgram, patience) = (true, true, .seconds(trial + 120))
-        case .revert: (downloads, changesProgram, patience) = (false, true, .seconds(120))
-        case .diagnose, .forget: (downloads, changesProgram, patience) = (false, false, .seconds(30))
+        case .apply(_, _, let trial): (downloads, changesProgram, timeout) = (false, false, .seconds(trial + 20))
+        case .update(_, let trial): (downloads, changesProgram, timeout) = (true, true, .seconds(trial + 120))
+        case .revert: (downloads, changesProgram, timeout) = (false, true, .seconds(120))
+        case .diagnose, .forget: (downloads, changesProgram, timeout) = (false, false, .seconds(30))
         }
     }
 
@@ -67,7 +67,7 @@ struct OrderProgress {
     mutating func startNext(at now: Instant) {
         for key in next {
             queue.removeFirst()
-            running[key] = Running(deadline: now + patience, needsDownload: downloads)
+            running[key] = Running(deadline: now + timeout, needsDownload: downloads)
         }
     }
 
@@ -79,7 +79,7 @@ struct OrderProgress {
         device.hasReported = true
         if changesProgram, !detail.isEmpty, device.stages.count < Self.stagesMax, device.stages.insert(detail).inserted {
             device.needsDownload = device.needsDownload && detail.hasPrefix(UpdateReport.State.downloading.rawValue)
-            device.deadline = now + (device.needsDownload ? Self.downloadPatience : patience)
+            device.deadline = now + (device.needsDownload ? Self.downloadTimeout : timeout)
         }
         running[key] = device
     }

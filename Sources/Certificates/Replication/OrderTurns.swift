@@ -25,7 +25,7 @@ final class OrderTurns {
     private var differentSince: [[String]: Instant] = [:]
 
     /// After this time, a second order is better than an expired certificate.
-    private static let patience = Duration.seconds(30)
+    private static let silenceTimeout = Duration.seconds(30)
     private static let differencesMax = 20_000
     private static let call = "acme-turn"
 
@@ -71,7 +71,7 @@ final class OrderTurns {
         if differentSince.count > Self.differencesMax { differentSince = [:] }
         differentSince[matter] = differs ? differentSince[matter] ?? now : nil
         let suspectSince = Array(silentSince.values) + [differentSince[matter]].compactMap { $0 }
-        guard table.conclude(isPermitted: isFree && suspectSince.allSatisfy { now - $0 > Self.patience }) else { return nil }
+        guard table.conclude(isPermitted: isFree && suspectSince.allSatisfy { now - $0 > Self.silenceTimeout }) else { return nil }
         return subjects.map { subject in OrderTurn { [self] in table.release(subject) } }
     }
 }

@@ -71,7 +71,7 @@ final class VisitCopier {
     private func send(to node: String) {
         guard let peer = peers[node], !peer.isSending else { return }
         peers[node] = Peer(isSending: true)
-        parts.calls.callPatiently(node, Self.service, peer.backlog.bytes) { [unowned self] result in
+        parts.calls.callWithRetries(node, Self.service, peer.backlog.bytes) { [unowned self] result in
             peers[node]?.isSending = false
             if case .failure(.failed) = result {
                 peers[node]?.backlog.bytes.insert(contentsOf: peer.backlog.bytes, at: 0)

@@ -59,7 +59,7 @@ final class OutageWatch {
     private(set) var ends: [ExactName: AgentEnd] = [:]
     private(set) var dropped: UInt64 = 0
     /// After a node's start, its agents get until then to come back.
-    var patientUntil = UnixTime.zero
+    var graceUntil = UnixTime.zero
     /// Set when an endpoint is back. Its event waits for the nodes' last counts.
     var needsCounts = false
     private(set) var vantage = Vantage.whole
@@ -72,7 +72,7 @@ final class OutageWatch {
     static let grace = Duration.milliseconds(2_500)
     static let alertAfter = Duration.seconds(60)
     /// Longer than an agent's longest wait for a server that was away.
-    static let startPatience = Duration.seconds(20)
+    static let startGrace = Duration.seconds(20)
     /// A node without a network loses the others one by one, within this time.
     private static let nodeGrace = Duration.seconds(10)
     /// When a lost node is back, its agents get this long to reconnect.
@@ -110,7 +110,7 @@ final class OutageWatch {
         // What this node has missed may have worked elsewhere, and the others' routes take a moment to arrive.
         ends = ends.filter { $0.value.cause == .stopped }
         changes = changes.filter { !$0.value.isLoss || ends[$0.key] != nil }
-        patientUntil = now + Self.startPatience
+        graceUntil = now + Self.startGrace
     }
 
     /// Returns false if the endpoint has no outage that explains them.
@@ -163,9 +163,9 @@ final class OutageWatch {
         var due = now
         if case .stranded(let node) = presence {
             note(AgentEnd(cause: .nodeLost, place: node, time: now), of: endpoint)
-            due = max(now + Self.nodeGrace, patientUntil)
+            due = max(now + Self.nodeGrace, graceUntil)
         } else if isLoss {
-            due = max(now + Self.grace, ends[endpoint] == nil ? patientUntil : now)
+            due = max(now + Self.grace, ends[endpoint] == nil ? graceUntil : now)
         } else if known != nil {
             due = now + Self.countTime
             needsCounts = true

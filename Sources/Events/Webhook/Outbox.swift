@@ -16,7 +16,7 @@ final class Outbox {
     private(set) var dropped: UInt64 = 0
 
     /// How long a message is retried.
-    static let patience = Duration.days(1)
+    static let ageMax = Duration.days(1)
     static let waitingMax = 100
     /// The least time between two messages of a kind.
     private static let gap = Duration.seconds(30)
@@ -54,7 +54,7 @@ final class Outbox {
         }
         compose(.started, of: started, at: now, isWanted: isWanted)
         compose(.ended, of: ended, at: now + .milliseconds(1), isWanted: isWanted)
-        for message in waiting where now - message.value.since > Self.patience {
+        for message in waiting where now - message.value.since > Self.ageMax {
             finish(message.key, at: now)
             dropped += 1
         }

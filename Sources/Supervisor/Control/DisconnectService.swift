@@ -127,7 +127,7 @@ final class DisconnectService {
         var waitingCount = nodes.count
         for node in nodes {
             let name = "node \(records.roster.label(node))"
-            calls.callPatiently(node, Self.checkCall, []) { result in
+            calls.callWithRetries(node, Self.checkCall, []) { result in
                 switch result {
                 case .success(let word) where word.isEmpty:
                     break

@@ -20,7 +20,7 @@ final class Membership: NodeFeature {
     private let startedAt = StateFolder.now
     private var isRunning = false
     private lazy var isStarting = !readiness.wasResumed
-    private lazy var patience = CallbackTimer(parts.loop) { [unowned self] in readiness.awaitsMembership = false }
+    private lazy var waitTimer = CallbackTimer(parts.loop) { [unowned self] in readiness.awaitsMembership = false }
     private var stopped: UInt64?
     private var live: Set<String> = []
     private var takesOverUntil = Instant.never
@@ -85,7 +85,7 @@ final class Membership: NodeFeature {
     func stop() {
         isRunning = false
         timer.cancel()
-        patience.cancel()
+        waitTimer.cancel()
         noteLive([])
     }
 
@@ -108,9 +108,9 @@ final class Membership: NodeFeature {
         if changes.isEmpty { return }
         if isStarting, !own.hasRecord, !store.peers.isEmpty {
             readiness.awaitsMembership = true
-            patience.schedule(after: .seconds(1))
+            waitTimer.schedule(after: .seconds(1))
         }
-        store.write(changes, isBestEffort: true) { [unowned self] _ in if patience.isScheduled { patience.schedule(after: .zero) } }
+        store.write(changes, isBestEffort: true) { [unowned self] _ in if waitTimer.isScheduled { waitTimer.schedule(after: .zero) } }
     }
 
     private func noteLive(_ now: Set<String>) {

@@ -34,7 +34,7 @@ final class OwnerFileWatch: NodeFeature {
     /// Who waits for that pass, and who for the next one.
     private var served: [() -> Void] = []
     private var waiting: [() -> Void] = []
-    private lazy var patience = CallbackTimer(parts.loop) { [unowned self] in stopWaiting() }
+    private lazy var waitTimer = CallbackTimer(parts.loop) { [unowned self] in stopWaiting() }
     private var isStale = true
     private var listPath = ""
     /// Final revocations that the list lacks, and how many more it takes without being parsed again.
@@ -167,9 +167,9 @@ final class OwnerFileWatch: NodeFeature {
 
     /// Calls `done` once the files have been read and brought up to date, or have taken too long. Callers keep their order.
     func refresh(then done: @escaping () -> Void) {
-        guard isRunning, !queue.isStalled || patience.isScheduled else { return done() }
+        guard isRunning, !queue.isStalled || waitTimer.isScheduled else { return done() }
         waiting.append(done)
-        if !patience.isScheduled { patience.schedule(after: Self.waitMax) }
+        if !waitTimer.isScheduled { waitTimer.schedule(after: Self.waitMax) }
         refresh()
     }
 
@@ -248,7 +248,7 @@ final class OwnerFileWatch: NodeFeature {
         guard isRunning else { return }
         let pause = isStale || !uncopied.isEmpty ? .milliseconds(50) : RevocationList.refreshEvery
         timer.schedule(after: waiting.isEmpty ? pause : .zero)
-        if waiting.isEmpty { patience.cancel() } else { patience.schedule(after: Self.waitMax) }
+        if waiting.isEmpty { waitTimer.cancel() } else { waitTimer.schedule(after: Self.waitMax) }
         for done in exchange(&served, with: []) { done() }
     }
 

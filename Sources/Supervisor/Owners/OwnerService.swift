@@ -49,7 +49,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private let ledger: GiftLedger
     /// At most one for each connection of the control socket.
     private var waiting: [() -> Void] = []
-    private lazy var patience = CallbackTimer(parts.loop) { [unowned self] in for run in exchange(&waiting, with: []) { run() } }
+    private lazy var waitTimer = CallbackTimer(parts.loop) { [unowned self] in for run in exchange(&waiting, with: []) { run() } }
 
     /// How long the endpoints of an ended user may still be in the routing table, in milliseconds.
     private static let lingering: UInt64 = 30_000
@@ -75,11 +75,11 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let prepared = { [files] in files.refresh(then: run) }
         guard parts.records.progress == .catchingUp else { return prepared() }
         waiting.append(prepared)
-        if !patience.isScheduled { patience.schedule(after: .seconds(30)) }
+        if !waitTimer.isScheduled { waitTimer.schedule(after: .seconds(30)) }
     }
 
     func recordsStateChanged() {
-        if !waiting.isEmpty, parts.records.progress != .catchingUp { patience.schedule(after: .zero) }
+        if !waiting.isEmpty, parts.records.progress != .catchingUp { waitTimer.schedule(after: .zero) }
     }
 
     // MARK: Questions

@@ -82,18 +82,18 @@ final class NodeCalls {
     }
 
     /// For requests that may arrive twice. A node drops its calls for a moment while it is upgraded, so an early failure is retried.
-    func callPatiently(_ node: String, _ service: String, _ body: [UInt8], done: @escaping Completion) {
-        callPatiently(node, service, body, retries: 2, done: done)
+    func callWithRetries(_ node: String, _ service: String, _ body: [UInt8], done: @escaping Completion) {
+        callWithRetries(node, service, body, retries: 2, done: done)
     }
 
-    private func callPatiently(_ node: String, _ service: String, _ body: [UInt8], retries: Int, done: @escaping Completion) {
+    private func callWithRetries(_ node: String, _ service: String, _ body: [UInt8], retries: Int, done: @escaping Completion) {
         let start = loop.now
         call(node, service, body) { [unowned self] result in
             guard case .failure(.failed) = result, retries > 0, !isStopped, loop.now - start < Self.earlyTime else { return done(result) }
             var timer: CallbackTimer?
             timer = CallbackTimer(loop) { [unowned self] in
                 timer = nil
-                callPatiently(node, service, body, retries: retries - 1, done: done)
+                callWithRetries(node, service, body, retries: retries - 1, done: done)
             }
             timer?.schedule(after: Self.retryPause)
         }

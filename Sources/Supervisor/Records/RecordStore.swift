@@ -202,7 +202,7 @@ final class RecordStore: ReplicaHost {
     }
 
     func call(_ peer: String, _ request: [UInt8], _ done: @escaping (Result<[UInt8], CallFailure>) -> Void) {
-        calls.callPatiently(peer, Self.service, request, done: done)
+        calls.callWithRetries(peer, Self.service, request, done: done)
     }
 
     func recordsChanged(_ keys: [RecordKey]) {

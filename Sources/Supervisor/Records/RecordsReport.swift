@@ -17,7 +17,7 @@ final class RecordsReport {
     private var hasMentionedKey = false
 
     /// Gossip notices a dead node sooner, and reports it itself.
-    private static let peerPatienceSeconds: UInt64 = 5
+    private static let peerGraceSeconds: UInt64 = 5
 
     init(_ parts: NodeParts) {
         (store, calls, log) = (parts.records, parts.calls, parts.log)
@@ -111,7 +111,7 @@ final class RecordsReport {
         func add(_ fault: String, _ severity: Problem.Severity, of subject: Problem.Subject = .thisNode, _ text: String) {
             let start = since[fault] ?? StateFolder.now
             current[fault] = start
-            guard subject == .thisNode || start + Self.peerPatienceSeconds <= StateFolder.now else { return }
+            guard subject == .thisNode || start + Self.peerGraceSeconds <= StateFolder.now else { return }
             found.append(Problem(.records, severity, of: subject, since: start, VisibleText.escaping(text)))
         }
         let map = store.map

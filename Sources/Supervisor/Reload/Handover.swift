@@ -268,7 +268,7 @@ final class Handover {
         cluster.detach { taken, snapshot in
             guard var taken else { return done(nil) }
             let bytes = [UInt8](copying: snapshot.span)
-            let made = Self.makePatiently { () throws(SystemError) in try MemoryFile.make(name: "piko-cluster", holding: bytes.span) }
+            let made = Self.makeWithRetries { () throws(SystemError) in try MemoryFile.make(name: "piko-cluster", holding: bytes.span) }
             guard let file = made else {
                 for descriptor in [taken.datagrams, taken.listener] { _ = OwnedDescriptor(descriptor) }
                 return done(nil)
@@ -281,7 +281,7 @@ final class Handover {
     private static let freezeMax = Duration.seconds(10)
 
     /// A handover can't be called off once it has begun, so it waits up to ten seconds for a shortage to end.
-    private static func makePatiently(_ make: () throws(SystemError) -> OwnedDescriptor) -> OwnedDescriptor? {
+    private static func makeWithRetries(_ make: () throws(SystemError) -> OwnedDescriptor) -> OwnedDescriptor? {
         for _ in 0..<100 {
             do throws(SystemError) {
                 return try make()
@@ -309,7 +309,7 @@ final class Handover {
         // New connections wait meanwhile, so a stalled log gets little time.
         StandardErrorSink.shared.finish(within: .milliseconds(50))
         for (program, mode) in attempts {
-            guard let file = makePatiently({ () throws(SystemError) in try state.memoryFile() }) else { break }
+            guard let file = makeWithRetries({ () throws(SystemError) in try state.memoryFile() }) else { break }
             // Keep only descriptors that the state names. The next program would leak any others.
             for descriptor in state.descriptors + [file.raw] { ProcessReplacement.keepOpen(descriptor) }
             let failure = ProcessReplacement.execute(

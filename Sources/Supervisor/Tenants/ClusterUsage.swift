@@ -52,7 +52,7 @@ struct ClusterUsage: OperationSource {
         func finish(_ failures: [String: CallFailure]) { reply(refusal(failures).map { Reply($0) } ?? Reply(document.json)) }
         guard let store else {
             let question = document.json.documentBytes
-            return Gathering.ask(liveNodes, { parts.calls.callPatiently($0, Self.ownCall, question, done: $1) }) { shares in
+            return Gathering.ask(liveNodes, { parts.calls.callWithRetries($0, Self.ownCall, question, done: $1) }) { shares in
                 for share in shares.answers.values { document.figures.add(UsageFigures(JSONValue(document: share) ?? .null)) }
                 finish(shares.failures)
             }

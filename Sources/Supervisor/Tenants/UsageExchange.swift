@@ -112,7 +112,7 @@ final class UsageExchange: NodeFeature {
     private func tell(_ receivers: Set<String>) {
         untold = untold.intersection(peers).subtracting(receivers)
         for peer in receivers {
-            parts.calls.callPatiently(peer, Self.newsCall, []) { [unowned self] in if case .failure = $0 { untold.insert(peer) } }
+            parts.calls.callWithRetries(peer, Self.newsCall, []) { [unowned self] in if case .failure = $0 { untold.insert(peer) } }
         }
     }
 
@@ -144,7 +144,7 @@ final class UsageExchange: NodeFeature {
     }
 
     func ask(_ peer: String, _ request: UsageRequest, done: @escaping (Result<UsagePage, CallFailure>) -> Void) {
-        parts.calls.callPatiently(peer, Self.sheetsCall, request.bytes) { result in
+        parts.calls.callWithRetries(peer, Self.sheetsCall, request.bytes) { result in
             done(result.flatMap { UsagePage.read($0).map { .success($0) } ?? .failure(.failed("its answer is malformed")) })
         }
     }

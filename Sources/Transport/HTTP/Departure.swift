@@ -9,7 +9,7 @@ public import PikoBase
 /// The case of one client that has ended its side.
 public struct Departure: Sendable {
     /// How long the client may acknowledge nothing new.
-    public static let patience = Duration.seconds(1)
+    public static let timeout = Duration.seconds(1)
     /// How often the counters are read meanwhile.
     public static let interval = Duration.milliseconds(500)
 
@@ -58,7 +58,7 @@ public struct Departure: Sendable {
             quietSince = now
         }
         if progress.isWaitedFor { quietSince = now }
-        let end = quietSince + Self.patience
+        let end = quietSince + Self.timeout
         return now >= end ? .left : .stays(until: min(end, now + Self.interval))
     }
 }

@@ -363,11 +363,11 @@ package final class ConnectAttempt {
     private func useReady() {
         guard let age = connector.ready?.age, let channel = connector.ready?.take() else { return start() }
         isReady = true
-        maySendEarly = age < Direct.earlyDataWait - Self.patience * 2
+        maySendEarly = age < Direct.earlyDataWait - Self.answerTimeout * 2
         // Whoever is at the other end of a connection that lives, takes the request long before an agent answers it.
-        run(after: Self.patience) { [self] in
+        run(after: Self.answerTimeout) { [self] in
             guard let upgrade, channel.awaitsPeer else { return }
-            if hasSentEarly { return run(after: Self.patience * 2) { [self] in giveUp(ifSilent: channel) } }
+            if hasSentEarly { return run(after: Self.answerTimeout * 2) { [self] in giveUp(ifSilent: channel) } }
             upgrade.cancel()
             self.upgrade = nil
             startAnew()
@@ -375,7 +375,7 @@ package final class ConnectAttempt {
         dialed(.success(channel))
     }
 
-    private static let patience = Duration.seconds(1)
+    private static let answerTimeout = Duration.seconds(1)
 
     /// Early data can't be sent again, so the client has to know soon.
     private func giveUp(ifSilent channel: Channel) {

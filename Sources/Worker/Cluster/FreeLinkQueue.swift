@@ -6,7 +6,7 @@ import PikoReactor
 /// The waiting requests for one node. If the new link is late, they take a busy one after all.
 final class FreeLinkQueue {
     /// TCP and TLS need two round trips.
-    private static let patience = Duration.seconds(1)
+    private static let waitTimeout = Duration.seconds(1)
     /// How long nobody waits after a wait in vain.
     private static let pauseTime = Duration.seconds(30)
 
@@ -21,7 +21,7 @@ final class FreeLinkQueue {
 
     /// `retry` chooses a link again. It runs once, later, unless the request is removed.
     func add(_ request: Router, retry: @escaping () -> Void) {
-        if waiting.isEmpty { timer.schedule(after: Self.patience) }
+        if waiting.isEmpty { timer.schedule(after: Self.waitTimeout) }
         waiting.append((request, retry))
     }
 

@@ -30,7 +30,7 @@ final class IncomingLink: NodeLink {
     }
 
     /// Requests may be on their way until the other end has heard that the link is leaving. That end then closes it.
-    override var patience: Duration { port.admission.isDraining ? Drain.quiet : .seconds(10) }
+    override var closeDelay: Duration { port.admission.isDraining ? Drain.quiet : .seconds(10) }
 
     override func link(_ link: RelayLink, accepted channel: LinkChannel, introduction: Span<UInt8>) {
         if carrier.needsNewKeys { leave() }

@@ -39,7 +39,7 @@ class NodeLink: RelayLinkDelegate {
     }
 
     /// How long a leaving link stays open without an exchange.
-    var patience: Duration { .zero }
+    var closeDelay: Duration { .zero }
 
     /// Whether the key that the peer has proved is no longer the cluster's.
     final var isOutdated: Bool { peerProof.map { !links.tls.linkKeys.accepts($0, of: end.other) } ?? false }
@@ -55,7 +55,7 @@ class NodeLink: RelayLinkDelegate {
     func leave() {
         guard !exchange(&isLeaving, with: true) else { return }
         if ownProof != nil { relay.sayLast() }
-        closing.schedule(after: patience)
+        closing.schedule(after: closeDelay)
     }
 
     // MARK: From the link
@@ -74,7 +74,7 @@ class NodeLink: RelayLinkDelegate {
     }
 
     final func linkBecameEmpty(_ link: RelayLink) {
-        if isLeaving { closing.schedule(after: patience) }
+        if isLeaving { closing.schedule(after: closeDelay) }
     }
 
     final func linkFellQuiet(_ link: RelayLink) { leave() }

@@ -162,8 +162,8 @@ final class MemoryGuard: AfterTurn {
 
         let before = closedBytes()
         guard before >= level.own / 4 else { return }
-        let patience = level.hasReached(.refuseHolders) ? .zero : Self.stallTime
-        for _ in 0..<loop.abortLingering(bytes: level.excess(over: .cutStalled), stalledFor: patience) { countCut() }
+        let stallTime = level.hasReached(.refuseHolders) ? .zero : Self.stallTime
+        for _ in 0..<loop.abortLingering(bytes: level.excess(over: .cutStalled), stalledFor: stallTime) { countCut() }
         level.own -= before - closedBytes()
     }
 

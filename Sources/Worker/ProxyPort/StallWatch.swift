@@ -24,8 +24,8 @@ struct StallWatch {
         var count = 0
     }
 
-    static let patience = Duration.seconds(10)
-    /// Beyond this, further endpoints get the default patience and are not listed.
+    static let stallTimeout = Duration.seconds(10)
+    /// Beyond this, further endpoints get the default timeout and are not listed.
     static let endpointsMax = 256
     private static let slowMemory = Duration.seconds(900)
     private static let abandonedMemory = Duration.seconds(60)
@@ -37,7 +37,7 @@ struct StallWatch {
     /// The service has answered a request after `wait`.
     mutating func answered(_ endpoint: @autoclosure () -> String, after wait: Duration, at now: Instant) {
         if !abandoned.isEmpty { abandoned[endpoint()] = nil }
-        guard wait >= Self.patience else { return }
+        guard wait >= Self.stallTimeout else { return }
         forget(at: now)
         let name = endpoint()
         guard slowest[name].map({ wait * 5 / 4 >= $0.wait }) ?? (slowest.count < Self.endpointsMax) else { return }
@@ -63,10 +63,10 @@ struct StallWatch {
     /// One problem for each stalled endpoint. `waits`: the requests that wait now.
     mutating func problems(_ waits: [Wait], at now: Instant, unixSeconds: UInt64) -> [Problem] {
         forget(at: now)
-        let given = abandoned.filter { $0.value.count >= Self.abandonedMin && $0.value.last - $0.value.since >= Self.patience }
+        let given = abandoned.filter { $0.value.count >= Self.abandonedMin && $0.value.last - $0.value.since >= Self.stallTimeout }
         var longest: [String: Wait] = [:]
         for wait in waits + given.map({ Wait(endpoint: $0.key, since: $0.value.since) }) {
-            let usual = slowest[wait.endpoint].map { $0.wait * 5 / 4 } ?? Self.patience
+            let usual = slowest[wait.endpoint].map { $0.wait * 5 / 4 } ?? Self.stallTimeout
             guard now - wait.since >= usual, wait.since < longest[wait.endpoint]?.since ?? .never else { continue }
             longest[wait.endpoint] = wait
         }

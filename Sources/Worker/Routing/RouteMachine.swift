@@ -10,7 +10,7 @@
 // Affinity is one of the facts (`RouteTarget.listener`). The machine keeps no state for it.
 //
 // Invariants: a request that waits has a deadline. One that another node sent goes to no other node, and one that a worker relayed goes
-// on to at most one more. Each failure either uses up an attempt, a node or the patience, so that every request ends.
+// on to at most one more. Each failure either uses up an attempt, a node or the timeout, so that every request ends.
 
 import PikoBase
 import PikoControl
@@ -148,8 +148,8 @@ struct RouteMachine: Sendable {
     let hop: Hop
     private var state = State.deciding
     private var round = Round()
-    /// When the patience with an agent that went away ends.
-    private var patience: Instant?
+    /// When the timeout with an agent that went away ends.
+    private var waitDeadline: Instant?
     /// When a request that waits for a stream goes back to its sender; nil: it waits until the routing timeout.
     private(set) var returnsAt: Instant?
 
@@ -162,7 +162,7 @@ struct RouteMachine: Sendable {
     var wasUnreached: Bool { round.wasUnreached }
 
     /// Whether the request has waited for an agent that did not come back.
-    var hasWaited: Bool { patience != nil }
+    var hasWaited: Bool { waitDeadline != nil }
 
     /// Whether all is tried afresh after the event: an agent may be back, or a node that declined may have one again.
     func startsAfresh(_ event: RouteEvent, at now: Instant) -> Bool {
@@ -225,7 +225,7 @@ struct RouteMachine: Sendable {
             if mayOpen { return .waitForStream }
             round.stoppedAt = facts.now
         case .streamMayOpen, .broke, .agentMayBeBack: round.isAnswered = false
-        case .waitRefused: patience = facts.now
+        case .waitRefused: waitDeadline = facts.now
         case .siblingDeclined:
             round.isAnswered = false
             round.declines += 1
@@ -257,7 +257,7 @@ struct RouteMachine: Sendable {
         case .ask: state = .asking(isOptional: facts.target.isListener)
         case .sendToNode: state = .waitingForNode
         case .waitForStream: state = .waitingForStream
-        case .waitForAgent: state = .waitingForAgent(pollsUntil: mustPoll(facts) ? patience : nil)
+        case .waitForAgent: state = .waitingForAgent(pollsUntil: mustPoll(facts) ? waitDeadline : nil)
         case .waitForListener: state = .waitingForAgent(pollsUntil: .never)
         case .move, .refuse: state = .over
         }
@@ -346,7 +346,7 @@ struct RouteMachine: Sendable {
         switch state {
         case .waitingForStream where returnsAt != nil: return withoutAgent(facts)
         case .waitingForAgent:
-            patience = facts.now
+            waitDeadline = facts.now
             return withoutAgent(facts)
         default: return .refuse(.timedOut)
         }
@@ -391,9 +391,9 @@ struct RouteMachine: Sendable {
 
     /// Waits for an agent that went away at `lostAt`; nil: that is too long ago.
     private mutating func wait(_ facts: RouteFacts, since lostAt: Instant, atLeast: Duration = .zero) -> RouteDecision? {
-        let deadline = min(lostAt + max(facts.reconnectWait, atLeast), patience ?? .never)
+        let deadline = min(lostAt + max(facts.reconnectWait, atLeast), waitDeadline ?? .never)
         guard facts.isStaying, facts.now < deadline else { return nil }
-        patience = deadline
+        waitDeadline = deadline
         return .waitForAgent(lostAt: lostAt, until: mustPoll(facts) ? min(deadline, facts.now + Self.declinedTime) : deadline)
     }
 

@@ -25,7 +25,7 @@ struct StickyRoute {
     /// The nodes that have answered that their services can't take it.
     var refusers: [String] = []
     /// It waits for no listener beyond this time.
-    var patience = Instant.never
+    var waitDeadline = Instant.never
     /// Set for a relayed request with a body, which can't go back to its sibling.
     var isStranded = false
     private var breaks = 0
@@ -54,7 +54,7 @@ struct StickyRouting {
     /// Nil if the request is routed as without affinity, because there is only one listener or the list does not decide.
     func locateListener(after event: RouteEvent, _ route: inout Route, _ facts: inout RouteFacts) -> ListenerSite? {
         route.sticky.session = nil
-        if event == .waitRefused { route.sticky.patience = now }
+        if event == .waitRefused { route.sticky.waitDeadline = now }
         if endpoint.route == nil, needsCurrentList(after: event, route) { return .unknown }
         guard let list = endpoint.listeners.list, choice(list, route).isDecisive else { return nil }
 
@@ -84,7 +84,7 @@ struct StickyRouting {
     private func choice(_ list: ListenerList, _ route: borrowing Route) -> ListenerChoice {
         ListenerChoice(
             list: list, affinity: needs.affinity, isForwarded: origin.isOurs && !route.sticky.isStranded,
-            mayWait: isStaying && now < route.sticky.patience, now: now)
+            mayWait: isStaying && now < route.sticky.waitDeadline, now: now)
     }
 
     /// Whether only this worker's agents count.
@@ -111,8 +111,8 @@ struct StickyRouting {
         case .wait(let session):
             let deadline = session.departure?.deadline ?? beginWait(for: session)
             if !choice.isForwarded {
-                route.sticky.patience = min(route.sticky.patience, now + ListenerSession.waitTime(isAfterDrain: true))
-                return .reconnecting(until: min(deadline, route.sticky.patience))
+                route.sticky.waitDeadline = min(route.sticky.waitDeadline, now + ListenerSession.waitTime(isAfterDrain: true))
+                return .reconnecting(until: min(deadline, route.sticky.waitDeadline))
             }
             guard needs.hasBody, origin.hop == .none else { return .notHere }
             route.sticky.isStranded = true

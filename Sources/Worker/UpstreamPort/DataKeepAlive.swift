@@ -7,7 +7,7 @@ import PikoTransport
 /// The keep-alive setting of one data connection.
 enum DataKeepAlive {
     case brief
-    case patient
+    case lasting
 
     /// A change costs system calls, so a timer makes it instead of each request. It comes before the first probe.
     static let reviewInterval = Duration.seconds(3)
@@ -17,7 +17,7 @@ enum DataKeepAlive {
         switch self {
         // A user timeout would also end a stream whose reader merely pauses.
         case .brief: channel.setKeepAlive(idle: Self.quietTime, interval: .seconds(2), count: 3, userTimeout: .zero)
-        case .patient: channel.outlastAbsence(probingAfter: Self.quietTime)
+        case .lasting: channel.outlastAbsence(probingAfter: Self.quietTime)
         }
     }
 }

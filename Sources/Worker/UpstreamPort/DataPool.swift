@@ -53,7 +53,7 @@ final class DataUpstream: HTTPUpstream {
 
     override func endsAfterRequest(hasBody: Bool) -> Bool { hasBody && !traits.isHTTPListener }
 
-    override func willHandOver() { keepAlive = .patient }
+    override func willHandOver() { keepAlive = .lasting }
 
     /// The agent would only replace it, with a handshake for each worker that it tries.
     override var isReserve: Bool { mayLeaveTLS && !isReused && owner.endpoint.hasSession(of: agent) }
@@ -167,7 +167,7 @@ final class DataPool {
     }
 
     func reviewKeepAlive() {
-        for connection in connections { connection.keepAlive = connection.isReplaceable ? .brief : .patient }
+        for connection in connections { connection.keepAlive = connection.isReplaceable ? .brief : .lasting }
     }
 
     // MARK: Coming and going
