@@ -7,7 +7,7 @@ public import PikoJSON
 /// What the supervisor needs of an HTTP request.
 public struct APICall: Equatable, Sendable {
     /// What a caller may do. Each level includes those before it.
-    public enum Standing: Int, Comparable, Sendable {
+    public enum Role: Int, Comparable, Sendable {
         case stranger
         /// The port is open, but the request names a host that another site could have pointed at it.
         case visitor
@@ -30,7 +30,7 @@ public struct APICall: Equatable, Sendable {
     public var method: String
     /// The path and the query.
     public var target: String
-    public var standing = Standing.stranger
+    public var role = Role.stranger
     public var key: String?
     public var ifMatch: String?
     public var ifNoneMatch: String?
@@ -44,14 +44,14 @@ public struct APICall: Equatable, Sendable {
     public init(head: JSONValue, body: [UInt8]) {
         (method, target, client, self.body) = (head.text("method"), head.text("target"), head.text("client"), body)
         (key, ifMatch, ifNoneMatch) = (head["key"]?.string, head["if_match"]?.string, head["if_none_match"]?.string)
-        standing = min(Standing(rawValue: Int(head.number("standing"))) ?? .stranger, .reader)
+        role = min(Role(rawValue: Int(head.number("standing"))) ?? .stranger, .reader)
     }
 
     public var isHeadTooLarge: Bool { head.documentBytes.count > Self.headBytesMax }
 
     private var head: JSONValue {
         JSONValue(fields: [
-            "method": .string(method), "target": .string(target), "standing": .count(standing.rawValue), "key": .text(key),
+            "method": .string(method), "target": .string(target), "standing": .count(role.rawValue), "key": .text(key),
             "if_match": .text(ifMatch), "if_none_match": .text(ifNoneMatch), "client": .string(client),
         ])
     }

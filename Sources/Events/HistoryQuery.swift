@@ -38,7 +38,7 @@ struct HistoryQuery {
         question.first = EventDocument.firstID(at: start)
         if let after = call.query["after"], !after.isEmpty { question.end = after }
         question.limit = query.limit + 1
-        question.showsChanges = call.caller.standing >= .admin
+        question.showsChanges = call.caller.role >= .admin
     }
 
     /// A node's empty answer means that it is busy.

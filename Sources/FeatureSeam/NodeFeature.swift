@@ -17,7 +17,7 @@ package protocol NodeFeature: AnyObject {
     func clusterChanged(_ event: ClusterEvent)
     /// Records were written here or elsewhere, or have expired. Records from the disk cause no event at the start.
     func recordsChanged(_ keys: [RecordKey])
-    /// `RecordStore.standing` has changed.
+    /// `RecordStore.syncState` has changed.
     func recordsStateChanged()
 
     /// A new worker has its configuration, but no connections yet.

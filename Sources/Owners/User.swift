@@ -89,7 +89,7 @@ public struct User: Equatable, Sendable {
         access.tenantReach = TenantReach(bounded(reach).compactMap { TenantReach.Grant($0, tenantID: tenantIDs[$0]) })
         access.email = email
         if !email.isEmpty { access.lastingInvites = lastingInvites }
-        access.standing = isSuspended ? .suspended : .active
+        access.accountState = isSuspended ? .suspended : .active
         (access.replacesHosts, access.replacesPorts) = (replaced.contains(.hosts), replaced.contains(.ports))
         access.endpointsMax = chosenEndpointsMax.map { UInt32(clamping: $0) }
         access.limits = limits

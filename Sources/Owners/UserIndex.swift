@@ -124,8 +124,8 @@ public struct UserIndex {
         access.created = user.created
         access.reach.removeAll { isMisdirected($0, of: user) }
         // A node that had not heard of this user may have suspended its own user of that name.
-        if users(named: user.name).contains(where: \.isSuspended) { access.standing = .suspended }
-        if blocker(of: user) != nil { access.standing = .blocked }
+        if users(named: user.name).contains(where: \.isSuspended) { access.accountState = .suspended }
+        if blocker(of: user) != nil { access.accountState = .blocked }
         access.hasFleet = fleets.contains(user.name)
         return access
     }

@@ -111,14 +111,14 @@ final class Readiness {
     }
 
     private var facts: ServingState.Facts {
-        let standing = parts.records.standing
+        let syncState = parts.records.syncState
         var facts = ServingState.Facts()
         facts.phase = phase
-        facts.verdict = standing.verdict
-        facts.isCatchingUp = standing.progress == .catchingUp
+        facts.verdict = syncState.verdict
+        facts.isCatchingUp = syncState.progress == .catchingUp
         facts.awaitsPeers = parts.records.holdsReadiness || cluster()?.join.holdsReadiness == true
         facts.awaitsMembership = awaitsMembership
-        facts.areRulesLost = standing.areRulesLost
+        facts.areRulesLost = syncState.areRulesLost
         facts.settings = settings
         if state.awaitsSettings { facts.areSettingsInForce = !facts.isCatchingUp && areSettingsInForce() }
         facts.isDrained = isOutOfUse
@@ -128,7 +128,7 @@ final class Readiness {
     }
 
     private var explanation: String? {
-        if let reason = parts.records.standing.whyNobodyIsServed { return reason }
+        if let reason = parts.records.syncState.whyNobodyIsServed { return reason }
         if let failure = settings.failure, state.holdsPorts || state.closure == .sharedGuard {
             return "cannot use the shared settings: \(failure); fix that and reload"
         }

@@ -59,9 +59,9 @@ import Testing
 
     @Test func aWorkerCannotClaimMoreThanReading() throws {
         var call = APICall(method: "PUT", target: "/api/v1/users/a")
-        (call.standing, call.body) = (.controlSocket, [0x0A, 0xFF])
+        (call.role, call.body) = (.controlSocket, [0x0A, 0xFF])
         let packet = FeatureRequest.api(request: 7, call).packets[0]
-        call.standing = .reader
+        call.role = .reader
         #expect(FeatureRequest(packet.message, packet.fields) == .api(request: 7, call))
     }
 

@@ -25,11 +25,11 @@ private final class MemoryNode: RecordKeeping, UserStore {
             audit: { entry, _ in self.audited.append(entry) })
     }
 
-    func call(_ method: String, _ path: String, _ body: String = "", as standing: APICall.Standing = .controlSocket) throws -> Reply {
+    func call(_ method: String, _ path: String, _ body: String = "", as role: APICall.Role = .controlSocket) throws -> Reply {
         var call = APICall(method: method, target: APICall.root + path)
         call.body = Array(body.utf8)
         var reply: Reply?
-        table.answer(call, from: Caller(standing: standing)) { reply = $0 }
+        table.answer(call, from: Caller(role: role)) { reply = $0 }
         return try #require(reply)
     }
 

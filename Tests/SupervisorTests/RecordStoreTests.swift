@@ -31,7 +31,7 @@ private func key(_ name: String) -> RecordKey { RecordKey(RecordKind("test"), na
         try FileAccess.makeFolders(folder)
         store = RecordStore(in: state, calls: NodeCalls(loop))
         store.open()
-        store.standing.progress = .caughtUp
+        store.syncState.progress = .caughtUp
     }
 
     deinit {
@@ -96,7 +96,7 @@ private func key(_ name: String) -> RecordKey { RecordKey(RecordKind("test"), na
     @Test func anEndingNamesTheNodesThatAreTooOld() throws {
         var node = GossipNode(id: "old", incarnation: 1, address: GossipAddress("192.0.2.1:8003"), status: .active)
         node.version = "0.10.0+unattended+claims"
-        store.standing.roster = Roster(own: "own", records: [:], gossip: ["old": node]) { _ in false }
+        store.syncState.roster = Roster(own: "own", records: [:], gossip: ["old": node]) { _ in false }
         #expect(try write(.set(key("ada"), [])).refusal == .oldMember(node.upgradeAdvice))
         let outcome = try write(.end(key("ada")))
         #expect(outcome.tooOld == ["old"] && !outcome.isComplete && isStored)

@@ -112,7 +112,8 @@ private struct Side {
             #expect(node.index.users == UserIndex(node.map).users)
             #expect(node["bob"]?.reach == ["pump-*"] && node["bob"]?.endpointsMax == 2 && node["bob"]?.isSuspended == true)
             #expect(
-                node.index.users(named: "ada").map { node.index.access(of: $0).standing } == [.active, .blocked] && node["ada"]?.id == 3)
+                node.index.users(named: "ada").map { node.index.access(of: $0).accountState } == [.active, .blocked] && node["ada"]?.id == 3
+            )
             #expect(OwnerMap(ServerConfig()).with(node.index.held).grantee(of: .host("shop.test")) == .user("bob"))
             #expect(node.index.held.contains(.user("ada")) && node.index.held.contains(.user("bob")))
             #expect(Set(node.index.revoked.map(\.value)) == ["eve-2", "eve-late"])

@@ -43,7 +43,7 @@ public struct LoginTable: Sendable {
     public func user(with email: String, reaching endpoint: [UInt8], tenantID: String?, revoked: RevokedTokens, now: UInt64) -> String? {
         guard let found = holders[email], found.count == 1 else { return nil }
         let holder = found[0]
-        guard holder.access.standing == .active else { return nil }
+        guard holder.access.accountState == .active else { return nil }
         let hasValidInvite = holder.access.lastingInvites.contains { invite, expiry in
             now < expiry && !revoked.contains(TokenDigests(subject: holder.subject, id: invite), tenant: [])
         }

@@ -5,7 +5,7 @@ import PikoJSON
 
 /// The part of a user's records that decides on requests.
 public struct UserAccess: Equatable, Sendable {
-    public enum Standing: String, Sendable {
+    public enum AccountState: String, Sendable {
         case active, suspended
         /// Another owner has the name.
         case blocked
@@ -18,7 +18,7 @@ public struct UserAccess: Equatable, Sendable {
     public let name: String
     /// The digest of each invite's `jti`.
     public var invites: [UInt64] = []
-    public var standing = Standing.active
+    public var accountState = AccountState.active
     public var scope = ClaimScope()
     /// A self-contained invite names hosts and ports itself. They count until the operator replaces the list.
     public var replacesHosts = false
@@ -104,7 +104,7 @@ public enum UserUpdate: Equatable, Sendable {
         let lasting = user.lastingInvites.sorted { $0.key < $1.key }.map { JSONMember(text($0.key), .string(text($0.value))) }
         return JSONValue(fields: [
             "user": .string(text(user.id)), "name": .string(user.name), "invites": list(user.invites.map(text)),
-            "standing": .string(user.standing.rawValue), "hosts": list(user.scope.hosts), "ports": list(user.scope.portTexts),
+            "standing": .string(user.accountState.rawValue), "hosts": list(user.scope.hosts), "ports": list(user.scope.portTexts),
             "replaces_hosts": flag(user.replacesHosts), "replaces_ports": flag(user.replacesPorts), "reach": list(user.reach),
             "max_endpoints": user.endpointsMax.map(JSONValue.count), "withheld": list(user.withheld), "fleet": flag(user.hasFleet),
             "created": user.created == 0 ? nil : .count(user.created), "limits": limits.isEmpty ? nil : .object(limits),
@@ -128,7 +128,7 @@ public enum UserUpdate: Equatable, Sendable {
         case ("user", let id?):
             var user = UserAccess(id: id, name: json.text("name"))
             user.invites = list("invites").compactMap { UInt64($0, radix: 36) }
-            user.standing = UserAccess.Standing(rawValue: json.text("standing")) ?? .suspended
+            user.accountState = UserAccess.AccountState(rawValue: json.text("standing")) ?? .suspended
             user.scope = ClaimScope(hosts: list("hosts"), ports: list("ports"))
             (user.replacesHosts, user.replacesPorts) = (json["replaces_hosts"] != nil, json["replaces_ports"] != nil)
             (user.reach, user.withheld, user.hasFleet) = (list("reach"), list("withheld"), json["fleet"] != nil)

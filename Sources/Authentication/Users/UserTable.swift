@@ -60,7 +60,7 @@ public struct UserTable: Sendable {
     /// The user of a token that belongs to no tenant.
     public func access(of token: TokenDigests) -> UserAccess? {
         guard let found = byInvite[token.id]?.compactMap({ users[$0] }).filter({ $0.subject == token.subject }) else { return nil }
-        return (found.first { $0.access.standing != .blocked } ?? found.first)?.access
+        return (found.first { $0.access.accountState != .blocked } ?? found.first)?.access
     }
 
     /// Whether a new device of this name would take a user's endpoints.
@@ -79,7 +79,7 @@ public struct UserTable: Sendable {
             if holdsOldInvites, Self.looksLikeInvite(permission) { throw .invalid(.noUser) }
             return
         }
-        guard user.standing == .active else { throw user.standing == .suspended ? .suspended : .invalid(.blockedUser) }
+        guard user.accountState == .active else { throw user.accountState == .suspended ? .suspended : .invalid(.blockedUser) }
         permission.isInvite = true
         var limits = UserAccess.clientLimits
         if role == .agent {

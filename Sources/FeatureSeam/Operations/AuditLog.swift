@@ -94,7 +94,7 @@ package struct AuditLog {
 
     /// For a change that is not the answer of a row, such as a join.
     package func note(action: String, object: String, author: String, detail: String = "") {
-        note(AuditEntry(action: action, object: object, detail: detail), by: Caller(standing: .admin, author: author))
+        note(AuditEntry(action: action, object: object, detail: detail), by: Caller(role: .admin, author: author))
     }
 
     package func noteRefusedKey(id: String, client: String) {

@@ -11,18 +11,18 @@ import PikoText
 
 /// Who calls.
 package struct Caller {
-    package var standing: APICall.Standing
+    package var role: APICall.Role
     /// Its name in the audit log.
     package var author: String?
     package var address: String
     /// Who made its admin key, if that is known.
     package var keyMaker: String?
 
-    package static let signal = Caller(standing: .controlSocket, author: "signal")
+    package static let signal = Caller(role: .controlSocket, author: "signal")
     private static let authorLengthMax = 64
 
-    package init(standing: APICall.Standing, author: String? = nil, address: String = "", keyMaker: String? = nil) {
-        self.standing = standing
+    package init(role: APICall.Role, author: String? = nil, address: String = "", keyMaker: String? = nil) {
+        self.role = role
         self.author = author
         self.address = address
         self.keyMaker = keyMaker
@@ -31,7 +31,7 @@ package struct Caller {
     /// A command names the account that runs it. Only root and the server's own user reach the socket, so it is taken at its word.
     package static func controlSocket(_ line: JSONValue) -> Caller {
         let name = String(VisibleText.escaping(line.text("author")).unicodeScalars.prefix(authorLengthMax))
-        return Caller(standing: .controlSocket, author: name.isEmpty ? AuditLog.controlSocket : name)
+        return Caller(role: .controlSocket, author: name.isEmpty ? AuditLog.controlSocket : name)
     }
 }
 

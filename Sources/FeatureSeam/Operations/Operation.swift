@@ -31,7 +31,7 @@ package struct Operation {
     /// The name of its function in generated clients.
     package let id: String
     package let route: Route
-    package let standing: APICall.Standing
+    package let role: APICall.Role
     /// The audit log's word for a change, such as "user.revoke".
     package let action: String?
     package let summary: String
@@ -43,12 +43,12 @@ package struct Operation {
 
     /// A route of the API. A change always needs an admin key.
     package init<Input, Answer>(
-        _ id: String, _ route: Route, for standing: APICall.Standing = .reader, audit action: String? = nil,
+        _ id: String, _ route: Route, for role: APICall.Role = .reader, audit action: String? = nil,
         parameters: [Parameter] = [], _ summary: String, run: @escaping (Call<Input, Answer>) throws -> Void
     ) {
         self.id = id
         self.route = route
-        self.standing = action == nil ? standing : max(standing, .admin)
+        self.role = action == nil ? role : max(role, .admin)
         self.action = action
         self.summary = summary
         self.parameters = parameters

@@ -78,7 +78,7 @@ final class APIRouter: NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
         guard case .api(let number, let call) = request else { return }
         if process.link.isBacklogged { return Report.busy.send(to: process.link, request: number) }
-        serve(call, from: Caller(standing: call.standing, address: call.client)) { [weak process] reply in
+        serve(call, from: Caller(role: call.role, address: call.client)) { [weak process] reply in
             guard let process, process.isLinked else { return }
             var report = reply.report
             report.body = Array("\(reply.header)\n".utf8) + report.body + [0x0A]
@@ -114,7 +114,7 @@ final class APIRouter: NodeFeature {
 
     private func access(_ call: Call<NoInput, AccessDocument>) {
         var access = AccessDocument()
-        access.mayChange = call.caller.standing >= .admin
+        access.mayChange = call.caller.role >= .admin
         access.author = call.caller.author
         access.node = parts.records.nodeID
         access.version = BuildInfo.version
@@ -137,7 +137,7 @@ final class APIRouter: NodeFeature {
         }
         do throws(Refusal) {
             let caller = try admit(sender, key: call.key)
-            let running = caller.standing >= .admin ? \APIRouter.runningForAdmins : \APIRouter.runningForReaders
+            let running = caller.role >= .admin ? \APIRouter.runningForAdmins : \APIRouter.runningForReaders
             guard self[keyPath: running] < Self.runningMax else { throw Refusal(.busy, "too many API requests at once; try again") }
             self[keyPath: running] += 1
             table.answer(call, from: caller) { reply in

@@ -75,7 +75,7 @@ struct AdminKeys: OperationSource {
 
     /// Nil unless the key is valid.
     func author(of secret: String, at now: UnixTime) -> Caller? {
-        validEntry(Self.key(of: secret), at: now).map { Caller(standing: .admin, author: "key \($0.name) (\($0.id))", keyMaker: $0.maker) }
+        validEntry(Self.key(of: secret), at: now).map { Caller(role: .admin, author: "key \($0.name) (\($0.id))", keyMaker: $0.maker) }
     }
 
     func filter(at now: UnixTime) -> AdminKeyFilter { AdminKeyFilter(digests: entries(at: now).map(\.key.name)) }

@@ -11,7 +11,7 @@ struct OpenAPI {
     private var paths = JSONValue.object([])
 
     init(_ operations: [Operation]) {
-        for operation in operations where operation.standing < .controlSocket {
+        for operation in operations where operation.role < .controlSocket {
             guard case .api(let method, let path) = operation.route else { continue }
             let member = JSONMember(method.lowercased(), describe(operation, method: method, path: path))
             let item = (paths["/" + path] ?? .null).updating([member])
@@ -59,7 +59,7 @@ struct OpenAPI {
         return JSONValue(fields: [
             "operationId": .string(operation.id),
             "summary": .string(operation.summary),
-            "security": operation.standing < .admin ? readers : nil,
+            "security": operation.role < .admin ? readers : nil,
             "parameters": parameters.isEmpty ? nil : .array(parameters),
             "requestBody": operation.request == NoInput.self ? nil : body(operation.request, nil),
             "responses": responses,

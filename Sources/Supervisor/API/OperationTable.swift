@@ -26,7 +26,7 @@ struct OperationTable {
     /// A report for a worker, which has checked its client.
     func answer(status path: String, _ reply: @escaping (Reply) -> Void) {
         guard let route = StatusRoute(path: path), let operation = find(.status(route)) else { return reply(Reply(Report(status: 404))) }
-        run(operation, OperationRequest(caller: Caller(standing: .visitor), name: path), reply)
+        run(operation, OperationRequest(caller: Caller(role: .visitor), name: path), reply)
     }
 
     func answer(_ call: APICall, from caller: Caller, _ reply: @escaping (Reply) -> Void) {
@@ -59,7 +59,7 @@ struct OperationTable {
     private func find(_ route: Operation.Route) -> Operation? { operations.first { $0.route == route } }
 
     private func run(_ operation: Operation, _ request: OperationRequest, _ reply: @escaping (Reply) -> Void) {
-        guard request.caller.standing >= operation.standing else { return reply(Reply(Self.denial(needing: operation.standing))) }
+        guard request.caller.role >= operation.role else { return reply(Reply(Self.denial(needing: operation.role))) }
         // Otherwise the change would be made, although its author has set a condition.
         if let condition = request.ifMatch, condition != "*", !operation.takes(.ifMatch) {
             return reply(Reply(Refusal(.outdated, field: "If-Match", "this route has no ETag to compare; leave the header out")))
@@ -98,8 +98,8 @@ struct OperationTable {
         return value
     }
 
-    private static func denial(needing standing: APICall.Standing) -> Refusal {
-        switch standing {
+    private static func denial(needing role: APICall.Role) -> Refusal {
+        switch role {
         case .controlSocket: Refusal(.forbidden, "only the control socket may do this; run the command on the server's machine")
         case .admin: Refusal(.forbidden, "this needs an admin key; make one with piko server admin-key NAME, or run piko server ui")
         default: Refusal(.forbidden, "without an admin key or token, use the port's IP address or localhost in the URL")

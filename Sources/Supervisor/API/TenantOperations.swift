@@ -125,7 +125,7 @@ struct TenantOperations: OperationSource {
     private func show(_ call: Call<NoInput, TenantSummary>) throws {
         guard let tenant = inFile(call.name).map(Self.summary) ?? stored(call.name).first else { throw Self.unknown(call.name) }
         // Rules and URLs in the settings may hold credentials.
-        let showsSettings = call.caller.standing >= .admin && !tenant.id.isEmpty
+        let showsSettings = call.caller.role >= .admin && !tenant.id.isEmpty
         call.reply(showsSettings ? details(tenant) : document(tenant, online: online))
     }
 

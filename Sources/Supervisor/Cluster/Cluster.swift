@@ -421,7 +421,7 @@ final class Cluster {
         owner.announceReadiness()
         guard join.state != .joining || !join.holdsReadiness else { return }
         switch join.state {
-        case .joining where records.standing.lacksFirstCopy: break
+        case .joining where records.syncState.lacksFirstCopy: break
         case .joined: log.info(.cluster, "joined") { $0.field("nodes", known.count + 1) }
         case .joining: log.warn(.cluster, "no node in cluster.join has answered yet; this node is ready anyway")
         case .failed:
@@ -432,7 +432,7 @@ final class Cluster {
                     $0.field("hint", "check that the gossip port is open for TCP and UDP, and that all nodes have the same cluster key")
                 }
                 owner.end(status: 1)
-            } else if !records.standing.lacksFirstCopy {
+            } else if !records.syncState.lacksFirstCopy {
                 log.error(.cluster, "no node of cluster.join was reached in time; running alone and retrying") {
                     $0.field("join", config.join)
                 }

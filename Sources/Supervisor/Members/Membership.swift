@@ -102,7 +102,7 @@ final class Membership: NodeFeature {
         defer { if store.progress != .catchingUp { isStarting = false } }
         file.contents.isDrained = readiness.isOutOfUse
         noteLive(Set(roster.live.filter(\.hasRecord).map(\.id)))
-        guard cluster() != nil, !lifecycle.setup.config.cluster.gossip.secretKeys.isEmpty, !store.standing.lacksFirstCopy else { return }
+        guard cluster() != nil, !lifecycle.setup.config.cluster.gossip.secretKeys.isEmpty, !store.syncState.lacksFirstCopy else { return }
         guard store.hasMetPeer || store.progress != .catchingUp else { return }
         let changes = ownChanges() + predecessors()
         if changes.isEmpty { return }

@@ -132,7 +132,7 @@ final class OwnerTable: NodeFeature {
             guard let user = index.users[id] else { return lines.removeValue(forKey: id).map { _ in UserUpdate.gone(id).text } }
             var access = index.access(of: user)
             access.withheld = named.authServices[user.name] ?? []
-            if access.withheld.count > Self.withheldMax { (access.withheld, access.standing) = ([], .blocked) }
+            if access.withheld.count > Self.withheldMax { (access.withheld, access.accountState) = ([], .blocked) }
             let line = UserUpdate.user(access).text
             return lines.updateValue(line, forKey: id) == line ? nil : line
         }

@@ -18,7 +18,7 @@ final class RecordStore: ReplicaHost {
     }
 
     /// What `RecordsFeature` has found out about the cluster. The lists are sorted.
-    struct Standing: Equatable {
+    struct SyncState: Equatable {
         var progress = Progress.catchingUp
         var hasMetPeer = false
         var verdict = ServingRule.Verdict.open
@@ -39,7 +39,7 @@ final class RecordStore: ReplicaHost {
         var members: [String] { peers + tooOld + unreachable + unshared }
     }
 
-    var standing = Standing()
+    var syncState = SyncState()
     /// Whether the node waits for its peers' records before it is ready.
     var holdsReadiness = false
     /// Never runs inside itself: changes that it makes follow in another call.
@@ -81,7 +81,7 @@ final class RecordStore: ReplicaHost {
     /// Why no peer may take this node's records for a whole copy.
     private var withholding: String? {
         if log.areRulesLost { return "it has lost its own records" }
-        return standing.isClosed ? "it lacks the cluster's records itself" : nil
+        return syncState.isClosed ? "it lacks the cluster's records itself" : nil
     }
 
     /// Reads the state folder. Call it before any feature reads records.
@@ -119,17 +119,17 @@ final class RecordStore: ReplicaHost {
     /// Whether the records show that this node has been in a cluster.
     var hasTwoMembers: Bool { members.count >= 2 }
 
-    var roster: Roster { standing.roster }
+    var roster: Roster { syncState.roster }
     func isRemoved(_ node: String) -> Bool { members[node] == nil && map[RecordKey(.node, node)] != nil }
 
     var nodeID: String { calls.cluster()?.id ?? "" }
-    var progress: Progress { standing.progress }
+    var progress: Progress { syncState.progress }
     var isCaughtUp: Bool { progress == .caughtUp }
     /// Whether this program has pulled another node's records.
-    var hasMetPeer: Bool { standing.hasMetPeer }
+    var hasMetPeer: Bool { syncState.hasMetPeer }
     var hasEverPulled: Bool { hasMetPeer || hadPulledBeforeUpgrade }
     /// The other live nodes that share records.
-    var peers: [String] { standing.peers }
+    var peers: [String] { syncState.peers }
 
     // MARK: Writing
 
@@ -150,12 +150,12 @@ final class RecordStore: ReplicaHost {
     /// A write that has an ending or `isBestEffort` applies despite `refusal` and despite a failing disk.
     func write(_ changes: [RecordChange], isBestEffort: Bool = false, done: @escaping (WriteOutcome) -> Void = { _ in }) {
         let isKept = isBestEffort || changes.contains(where: \.isEnding)
-        let finish = { [self, standing] (outcome: WriteOutcome) in
+        let finish = { [self, syncState] (outcome: WriteOutcome) in
             var outcome = outcome
             openWrites -= 1
             if outcome.refusal == nil {
-                (outcome.tooOld, outcome.unreachable) = (standing.tooOld, standing.unreachable.filter { !isRemoved($0) })
-                for node in standing.unshared { outcome.lacking[node] = CallFailure.noClusterKey.description }
+                (outcome.tooOld, outcome.unreachable) = (syncState.tooOld, syncState.unreachable.filter { !isRemoved($0) })
+                for node in syncState.unshared { outcome.lacking[node] = CallFailure.noClusterKey.description }
                 for node in outcome.lacking.keys where members[node] != nil { outcome.labels[node] = roster.label(node) }
                 if outcome.isComplete { writes.complete += 1 } else { writes.incomplete += 1 }
             } else {
@@ -177,7 +177,7 @@ final class RecordStore: ReplicaHost {
 
     /// Returns the records key. If there is none, makes one and gives it to all members.
     func ensureKey(_ done: @escaping (Result<RecordsKey, CallFailure>) -> Void) {
-        keyring.ensure(members: standing.members, done: done)
+        keyring.ensure(members: syncState.members, done: done)
     }
 
     /// Changes the key at this node only, and forgets the nodes that have the old one. Returns why it can't.

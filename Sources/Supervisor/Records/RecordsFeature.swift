@@ -99,44 +99,45 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     private func follow() {
         guard started != nil else { return }
-        let before = store.standing
+        let before = store.syncState
         update()
         store.replica.tick()
-        guard store.standing != before else { return }
+        guard store.syncState != before else { return }
         if store.progress != before.progress { report.progressChanged() }
         stateChanged()
     }
 
     private func update() {
-        var standing = RecordStore.Standing(hasMetPeer: store.hasMetPeer || store.replica.peers.contains(where: \.wasPulled))
+        var syncState = RecordStore.SyncState(hasMetPeer: store.hasMetPeer || store.replica.peers.contains(where: \.wasPulled))
         var digests: [String: UInt64] = [:]
         let known = cluster()?.known ?? [:]
-        standing.roster = Roster(own: store.nodeID, records: hasClusterKey ? store.members : [:], gossip: known, isRemoved: store.isRemoved)
-        for member in standing.roster.others where member.state != .stopped {
+        syncState.roster = Roster(
+            own: store.nodeID, records: hasClusterKey ? store.members : [:], gossip: known, isRemoved: store.isRemoved)
+        for member in syncState.roster.others where member.state != .stopped {
             if member.state == .unreachable {
-                standing.unreachable.append(member.id)
+                syncState.unreachable.append(member.id)
             } else if member.member.isTooOld {
                 continue
             } else if hasClusterKey {
-                standing.peers.append(member.id)
+                syncState.peers.append(member.id)
                 digests[member.id] = cluster()?.digests.digest(of: member.id) ?? 0
             } else {
-                standing.unshared.append(member.id)
+                syncState.unshared.append(member.id)
             }
         }
         store.replica.setPeers(digests)
-        let facts = facts(standing)
-        standing.verdict = ServingRule.verdict(facts, after: store.standing.verdict)
-        standing.lacksFirstCopy = standing.verdict == .undecided ? facts.isStarting : standing.verdict != .open
-        standing.areRulesLost = store.log.areRulesLost
-        standing.whyNobodyIsServed = report.whyNobodyIsServed(standing)
-        if standing.areRulesLost != store.standing.areRulesLost { report.lossChanged() }
-        standing.progress = standing.lacksFirstCopy ? .catchingUp : progress(standing)
-        store.standing = standing
-        if standing.verdict.mayLastLong { catchUpBegan = parts.loop.now }
-        if standing.progress != .catchingUp { store.holdsReadiness = false }
-        if !store.holdsReadiness, !facts.awaitsJoin, standing.verdict == .open { hasServed = true }
-        if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
+        let facts = facts(syncState)
+        syncState.verdict = ServingRule.verdict(facts, after: store.syncState.verdict)
+        syncState.lacksFirstCopy = syncState.verdict == .undecided ? facts.isStarting : syncState.verdict != .open
+        syncState.areRulesLost = store.log.areRulesLost
+        syncState.whyNobodyIsServed = report.whyNobodyIsServed(syncState)
+        if syncState.areRulesLost != store.syncState.areRulesLost { report.lossChanged() }
+        syncState.progress = syncState.lacksFirstCopy ? .catchingUp : progress(syncState)
+        store.syncState = syncState
+        if syncState.verdict.mayLastLong { catchUpBegan = parts.loop.now }
+        if syncState.progress != .catchingUp { store.holdsReadiness = false }
+        if !store.holdsReadiness, !facts.awaitsJoin, syncState.verdict == .open { hasServed = true }
+        if syncState.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
         seekMembers()
         announceSoon()
     }
@@ -145,29 +146,29 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     private var isEarly: Bool { started.map { parts.loop.now - $0 < searchTime } ?? false }
 
-    private func facts(_ standing: RecordStore.Standing) -> ServingRule.Facts {
+    private func facts(_ syncState: RecordStore.SyncState) -> ServingRule.Facts {
         var facts = ServingRule.Facts()
         facts.awaitsPromisedCopy = awaitsPromisedCopy
         facts.awaitsJoin = cluster()?.join.holdsReadiness != false
-        if !hasServed { facts.oldMember = standing.roster.tooOld.first?.upgradeAdvice }
+        if !hasServed { facts.oldMember = syncState.roster.tooOld.first?.upgradeAdvice }
         guard hasClusterKey, let cluster = cluster() else { return facts }
         facts.held = store.level
         facts.hasOwners = store.hasOwners
-        facts.peers = relevantPeers(standing).map {
+        facts.peers = relevantPeers(syncState).map {
             ServingRule.Peer(name: $0.name, pull: pull(from: $0), announcement: announcement(of: $0.name, in: cluster))
         }
         facts.hasTwoMembers = store.hasTwoMembers
-        facts.hasPulled = standing.hasMetPeer || store.hadPulledBeforeUpgrade
+        facts.hasPulled = syncState.hasMetPeer || store.hadPulledBeforeUpgrade
         facts.isStarting = store.holdsReadiness
         facts.hasLastingFolder = store.whyWritesWouldNotLast == nil
         facts.isEarly = isEarly
-        facts.isEmpty = isEmpty(standing)
+        facts.isEmpty = isEmpty(syncState)
         if facts.isStarting, facts.isEmpty, !hasWaitedEnough { facts.silentAddress = cluster.silentJoinAddress }
         return facts
     }
 
-    private func isEmpty(_ standing: RecordStore.Standing) -> Bool {
-        standing.hasMetPeer ? store.members.isEmpty && !store.isConfigured : store.startedUnconfigured
+    private func isEmpty(_ syncState: RecordStore.SyncState) -> Bool {
+        syncState.hasMetPeer ? store.members.isEmpty && !store.isConfigured : store.startedUnconfigured
     }
 
     private var hasWaitedEnough: Bool {
@@ -176,9 +177,9 @@ final class RecordsFeature: NodeFeature, OperationSource {
     }
 
     /// A hanging member that has announced nothing new must not delay a start. To an empty node, a late announcement looks the same.
-    private func relevantPeers(_ standing: RecordStore.Standing) -> [Replica.Peer] {
-        let awaitsFirstCopy = store.whyWritesWouldNotLast == nil && isEmpty(standing)
-        guard standing.hasMetPeer, !isEarly, !awaitsFirstCopy else { return store.replica.peers }
+    private func relevantPeers(_ syncState: RecordStore.SyncState) -> [Replica.Peer] {
+        let awaitsFirstCopy = store.whyWritesWouldNotLast == nil && isEmpty(syncState)
+        guard syncState.hasMetPeer, !isEarly, !awaitsFirstCopy else { return store.replica.peers }
         return store.replica.peers.filter { pull(from: $0) != .pending || $0.digest != store.map.digest }
     }
 
@@ -199,16 +200,16 @@ final class RecordsFeature: NodeFeature, OperationSource {
         return !lifecycle.setup.config.cluster.join.isEmpty && lifecycle.setup.config.hasStoredClusterKey
     }
 
-    private func progress(_ standing: RecordStore.Standing) -> RecordStore.Progress {
+    private func progress(_ syncState: RecordStore.SyncState) -> RecordStore.Progress {
         guard !store.isCaughtUp, hasClusterKey, let cluster = cluster(), let started else { return .caughtUp }
         let waited = parts.loop.now - started
-        let isPulling = relevantPeers(standing).contains { pull(from: $0) == .pending }
+        let isPulling = relevantPeers(syncState).contains { pull(from: $0) == .pending }
         if isPulling || store.recovery.awaitsAnswer, parts.loop.now - catchUpBegan < Self.catchUpTimeMax { return store.progress }
-        if standing.hasMetPeer { return .caughtUp }
-        let expectsNobody = cluster.join.state == .joined && standing.unreachable.isEmpty
+        if syncState.hasMetPeer { return .caughtUp }
+        let expectsNobody = cluster.join.state == .joined && syncState.unreachable.isEmpty
         // A member that had stopped may have come back while this node was down.
-        if waited < searchTime, standing.roster.others.contains(where: { $0.hasRecord && $0.state == .stopped }) { return store.progress }
-        if standing.peers.isEmpty, expectsNobody { return .caughtUp }
+        if waited < searchTime, syncState.roster.others.contains(where: { $0.hasRecord && $0.state == .stopped }) { return store.progress }
+        if syncState.peers.isEmpty, expectsNobody { return .caughtUp }
         return cluster.join.holdsReadiness || waited < searchTime ? store.progress : .isolated
     }
 
@@ -220,9 +221,9 @@ final class RecordsFeature: NodeFeature, OperationSource {
         guard let cluster = cluster() else { return }
         nextAnnouncement = parts.loop.now + Self.announceInterval
         // A member that is too old still pulls, and so gets revocations.
-        let hasListener = !store.peers.isEmpty || hasClusterKey && !store.standing.tooOld.isEmpty
+        let hasListener = !store.peers.isEmpty || hasClusterKey && !store.syncState.tooOld.isEmpty
         guard hasListener else { return cluster.digests.publish(0, level: nil, in: cluster) }
-        let level = ServingRule.announcement(facts(store.standing), store.standing.verdict)
+        let level = ServingRule.announcement(facts(store.syncState), store.syncState.verdict)
         cluster.digests.publish(store.map.digest, level: level, in: cluster)
     }
 
@@ -256,7 +257,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
-        if let advice = self.report.advice(for: store.standing) { return advice }
+        if let advice = self.report.advice(for: store.syncState) { return advice }
         // Nodes write their own records again.
         guard store.log.isBehind, store.isInUse, let failure = store.log.failure else { return nil }
         return "some records are only in memory, and an upgrade would lose them: \(failure)"

@@ -38,7 +38,7 @@ final class RecordsReport {
         if store.log.isUnreadable {
             return "check the owner, mode and disk of \(store.log.path) and its folder; if it stays unusable, move it away"
         }
-        if store.standing.lacksFirstCopy { return "start a node that has them, or restore a backup (docs/guides/backup.md)" }
+        if store.syncState.lacksFirstCopy { return "start a node that has them, or restore a backup (docs/guides/backup.md)" }
         let folder = state.path()
         return """
             start a node that has them; or stop the server, move \(folder) away, and run `piko server restore FILE --server.state-dir \
@@ -48,9 +48,9 @@ final class RecordsReport {
     }
 
     /// Why a node without the cluster's records serves nobody, and what to do.
-    func advice(for standing: RecordStore.Standing) -> String? {
+    func advice(for syncState: RecordStore.SyncState) -> String? {
         let neverHad = "this node has never had the cluster's records, so it serves nobody"
-        switch standing.verdict {
+        switch syncState.verdict {
         case .open, .undecided:
             return nil
         case .waiting(.searching):
@@ -67,7 +67,7 @@ final class RecordsReport {
             return "this node serves nobody, because \(advice)\(after)"
         case .closed(let closure):
             return """
-                this node lacks the records of node \(standing.roster.label(closure.peer)), so it serves nobody; \
+                this node lacks the records of node \(syncState.roster.label(closure.peer)), so it serves nobody; \
                 \(remedy(for: closure.obstacle)); if that node does not belong here, stop it instead, and restart this node
                 """
         }
@@ -83,9 +83,9 @@ final class RecordsReport {
         }
     }
 
-    func whyNobodyIsServed(_ standing: RecordStore.Standing) -> String? {
-        if standing.areRulesLost { return "this node has lost records with access rules; see piko server status problems" }
-        return standing.verdict == .waiting(.searching) ? nil : advice(for: standing)
+    func whyNobodyIsServed(_ syncState: RecordStore.SyncState) -> String? {
+        if syncState.areRulesLost { return "this node has lost records with access rules; see piko server status problems" }
+        return syncState.verdict == .waiting(.searching) ? nil : advice(for: syncState)
     }
 
     /// Notes when faults begin.
@@ -99,7 +99,7 @@ final class RecordsReport {
 
     /// How to get a records key, once all members could use one. A node that only lacks its peers' key has another problem.
     private var keyAdvice: String? {
-        guard store.key == nil, store.keyring.failure == nil, store.standing.tooOld.isEmpty,
+        guard store.key == nil, store.keyring.failure == nil, store.syncState.tooOld.isEmpty,
             store.replica.peers.contains(where: { $0.wasPulled && $0.failure == nil })
         else { return nil }
         guard store.whyWritesWouldNotLast != nil else { return "run piko server records-key on one node, while all nodes are up" }
@@ -115,7 +115,7 @@ final class RecordsReport {
             found.append(Problem(.records, severity, of: subject, since: start, VisibleText.escaping(text)))
         }
         let map = store.map
-        if store.standing.areRulesLost {
+        if store.syncState.areRulesLost {
             add("rules", .critical, "this node refuses all visitors, because it has lost records with access rules; \(recoverySteps)")
         }
         if let failure = store.log.failure { add("disk", .critical, "cannot store records: \(failure)") }
@@ -123,20 +123,20 @@ final class RecordsReport {
         if let advice = keyAdvice, store.isInUse {
             add("no key", .warning, "only the cluster key, which workers also hold, protects the cluster's records; \(advice)")
         }
-        if store.standing.verdict != .waiting(.searching), let advice = advice(for: store.standing) {
+        if store.syncState.verdict != .waiting(.searching), let advice = advice(for: store.syncState) {
             // Nodes that boot together wait for each other, and that wait ends by itself.
-            let awaitsAnswer = if case .waiting(.noAnswer) = store.standing.verdict { true } else { false }
+            let awaitsAnswer = if case .waiting(.noAnswer) = store.syncState.verdict { true } else { false }
             add("first copy", awaitsAnswer ? .warning : .critical, advice)
         }
         if store.progress == .isolated {
             var advice = "check cluster.join"
-            if !store.standing.unreachable.isEmpty { advice = "if the others are permanently gone, use piko nodes remove" }
+            if !store.syncState.unreachable.isEmpty { advice = "if the others are permanently gone, use piko nodes remove" }
             add("isolated", .warning, "this node got no other node's records, so it may lack recent changes and revocations; \(advice)")
         }
         if map.count >= map.limits.recordsMax / 10 * 9 || map.bytes >= map.limits.bytesMax / 10 * 9 {
             add("room", .warning, "the records use over 90% of their limit; remove users or domains that you no longer need")
         }
-        if !store.standing.unshared.isEmpty, store.isInUse {
+        if !store.syncState.unshared.isEmpty, store.isInUse {
             add("unshared", .warning, "other nodes don't get this node's records: \(CallFailure.noClusterKey)")
         }
         for peer in store.replica.peers {
@@ -156,7 +156,7 @@ final class RecordsReport {
             JSONMember("digest", .string(String(store.map.digest, radix: 16))),
             JSONMember("key_fingerprint", store.key.map { .string($0.clusterID) } ?? .null),
             JSONMember("peers", .array(store.peers.map { .string($0) })),
-            JSONMember("older_nodes", .array(store.standing.tooOld.map { .string($0) })),
+            JSONMember("older_nodes", .array(store.syncState.tooOld.map { .string($0) })),
         ])
     }
 

@@ -53,7 +53,7 @@ final class BackupSource: NodeFeature, OperationSource {
         }
         guard parts.records.progress != .catchingUp else {
             let advice = "this node is still catching up; wait until it is ready, or see piko server status problems"
-            throw ConfigError(parts.records.standing.whyNobodyIsServed ?? advice)
+            throw ConfigError(parts.records.syncState.whyNobodyIsServed ?? advice)
         }
         guard parts.invocation.configPath.map(FileContents.isFileOrNothing) ?? true else {
             throw ConfigError("--config.path: is no regular file, so it can't be read again")

@@ -37,7 +37,7 @@ struct ClusterUsage: OperationSource {
         var reasons = failures.mapValues(\.description)
         for node in roster.ids(.unreachable) { reasons[node] = "it is unreachable (if it is permanently gone, use piko nodes remove)" }
         let records = parts.records
-        if records.standing.lacksFirstCopy { reasons[records.nodeID] = "it has not reached its cluster yet" }
+        if records.syncState.lacksFirstCopy { reasons[records.nodeID] = "it has not reached its cluster yet" }
         for node in roster.tooOld { reasons[node.id] = CallFailure.tooOld.description }
         if reasons.isEmpty { return nil }
         let lines = reasons.sorted { $0.key < $1.key }.map { "node \(roster.label($0.key)): \($0.value)" }

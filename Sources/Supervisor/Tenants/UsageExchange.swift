@@ -162,7 +162,7 @@ final class UsageExchange: NodeFeature {
     /// An absent member may have later totals of a run, or may still count for it.
     private var mayFold: Bool {
         let records = parts.records
-        guard records.isCaughtUp, records.standing.unreachable.isEmpty, records.roster.isFirst(records.nodeID) else { return false }
+        guard records.isCaughtUp, records.syncState.unreachable.isEmpty, records.roster.isFirst(records.nodeID) else { return false }
         return records.peers.count == records.roster.live.count
     }
 }

@@ -38,7 +38,7 @@ enum APIAccess {
         call.ifNoneMatch = text(head.value(named: "if-none-match", in: bytes))
         if call.key == nil {
             let hasToken = try all.admin.authorise(head, bytes, endpoint: nil, all) != nil
-            call.standing = hasToken || isAddress(host) ? .reader : .visitor
+            call.role = hasToken || isAddress(host) ? .reader : .visitor
         }
         if call.isHeadTooLarge { throw HTTPError(status: 414, reason: "the URL or a condition is too long") }
         return call

@@ -142,7 +142,7 @@ final class Authentications {
 
     /// Whether the token's user is active and passes the test. True for a token that needs no user.
     func userPermits(_ token: TokenDigests, at port: PortAuthentication, _ test: (UserAccess) -> Bool) -> Bool {
-        users.access(of: token).map { $0.standing == .active && test($0) } ?? !port.isInviteKey(token.key)
+        users.access(of: token).map { $0.accountState == .active && test($0) } ?? !port.isInviteKey(token.key)
     }
 
     func mayServe(_ endpoint: Endpoint, _ token: TokenDigests) -> Bool {

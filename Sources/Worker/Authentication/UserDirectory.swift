@@ -54,7 +54,7 @@ final class UserDirectory {
         }
         if case .user(let user) = update { logins.insert(user) }
         switch update {
-        case .user(let user) where user.standing != .blocked:
+        case .user(let user) where user.accountState != .blocked:
             holders[user.name] = user.id
             visitorQuotas[user.name] = user.limits.isEmpty ? nil : OwnerQuotas(account: "user \(user.id)", user.limits, subjects)
             places.map.recorded.insert(Owner(user: user.name, user.scope, created: user.created))
