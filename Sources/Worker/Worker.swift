@@ -38,7 +38,7 @@ final class Worker {
     private(set) var disconnector: Disconnector!
     private let proxyContext: HTTPContext
     private var entrances: Entrances!
-    private var succession: Succession!
+    private var succession: WorkerHandover!
     private let waitingRoom: WaitingRoom
     private var ports: (proxy: ProxyPort, upstream: UpstreamPort, admin: AdminPort)!
     /// A configuration that waits for `apply`.
@@ -66,17 +66,17 @@ final class Worker {
         questions = AdminQuestions(loop, supervisor)
         siblings = SiblingTable(loop, telemetry: telemetry, routes: routes, receiver: self)
         routes.isLinked = { [unowned siblings = siblings!] in siblings.isLinked($0) }
-        succession = Succession(siblings, generation: setup.generation)
+        succession = WorkerHandover(siblings, generation: setup.generation)
         entrances = Entrances(
             loop, config, telemetry: telemetry, tls: tls, nodes: nodes, quotas: quotas, key: setup.directKey, supervisor: supervisor)
         data = DataTable(
-            loop, config.upstream.direct, telemetry: telemetry, routes: routes, siblings: siblings, succession: succession,
+            loop, config.upstream.direct, telemetry: telemetry, routes: routes, siblings: siblings, handover: succession,
             agents: agents, entrances: entrances, supervisor: supervisor)
         tunnels = TunnelTable(
             loop, YamuxLimits(config), telemetry: telemetry, admission: admission, routes: routes, agents: agents, data: data, siblings: siblings,
             entrances: entrances, authentications: authentications, supervisor: supervisor)
         connections = ConnectionTable(
-            loop, telemetry: telemetry, tls: tls, siblings: siblings, succession: succession, admission: admission, tunnels: tunnels,
+            loop, telemetry: telemetry, tls: tls, siblings: siblings, handover: succession, admission: admission, tunnels: tunnels,
             entrances: entrances)
         retirement = Retirement(
             loop, worker: setup.worker, telemetry: telemetry, tls: tls, siblings: siblings, succession: succession, entrances: entrances,

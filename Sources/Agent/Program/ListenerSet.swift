@@ -158,7 +158,7 @@ final class ListenerSet {
 
     /// The secret behind the listeners' IDs. An upgrade keeps it, and a restart doesn't.
     let seed: String
-    private(set) lazy var succession = Succession(self)
+    private(set) lazy var succession = AgentHandover(self)
 
     init(
         _ context: ProgramContext, _ registry: MetricsRegistry, _ config: AgentConfig, _ credentials: AgentCredentials, seed: String? = nil
@@ -353,7 +353,7 @@ final class ListenerSet {
         for tunnel in entry.group.tunnels {
             tunnel.recovered = { [unowned self] in askServers() }
             tunnel.lockout = lockout
-            tunnel.succession = succession
+            tunnel.handover = succession
         }
         entry.service.isReported = !listener.health.isEnabled
         // A replay can keep the service alive after its listener has ended.
@@ -369,7 +369,7 @@ final class ListenerSet {
 
     private func identify(_ added: [Entry]) {
         var taken = Set(entries.map { $0.group.id })
-        for entry in added { entry.group.id = Succession.id(of: entry.endpoint, seed: seed, taken: &taken) }
+        for entry in added { entry.group.id = AgentHandover.id(of: entry.endpoint, seed: seed, taken: &taken) }
     }
 
     private func noteReachability(of entry: Entry) {

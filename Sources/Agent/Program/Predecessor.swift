@@ -33,7 +33,7 @@ struct Inheritance {
 /// The other end.
 final class Predecessor: MessageDelegate {
     private var socket: MessageSocket?
-    weak var succession: Succession?
+    weak var succession: AgentHandover?
     private var left: (() -> Void)?
     private let refused: () -> Void
 

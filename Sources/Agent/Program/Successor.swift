@@ -75,7 +75,7 @@ final class Successor: MessageDelegate {
     private var socket: MessageSocket?
     private var child: ChildProcess?
     private var timer: CallbackTimer?
-    weak var succession: Succession?
+    weak var succession: AgentHandover?
     /// Called when the process has ended.
     var ended: (ExitStatus) -> Void = { _ in }
     var trialEnded: () -> Void = {}

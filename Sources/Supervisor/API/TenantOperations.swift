@@ -232,8 +232,8 @@ struct TenantOperations: OperationSource {
             tenant.adoptedFileID = records.map.fileID(ofTenant: tenant.name)
             config = try tenant.config()
         }
-        if isNew, TenantSuccession(lifecycle.setup.config).wouldInherit(config, in: records.map) {
-            throw Refusal(.conflict, field: "name", TenantSuccession.giftAdvice)
+        if isNew, TenantIdentities(lifecycle.setup.config).wouldInherit(config, in: records.map) {
+            throw Refusal(.conflict, field: "name", TenantIdentities.giftAdvice)
         }
         if isNew, let node = absent.node(withOtherThan: config) {
             throw Refusal(.conflict, field: "name", "a file at node \(node) defines \(tenant.name); remove it, or choose another name")
@@ -246,7 +246,7 @@ struct TenantOperations: OperationSource {
         }
         try Self.refuseOpenings(tenant, config, after: old, formerRules: former?.endpoints ?? [])
         if isNew {
-            plan.changes = [tenant.copy] + TenantSuccession.arrival(of: config, in: records.map)
+            plan.changes = [tenant.copy] + TenantIdentities.arrival(of: config, in: records.map)
         } else {
             // A PUT repeats what a GET has shown, which leaves out the guards of a concurrent write.
             plan.changes = tenant.changes(since: old, naming: { patch?[$0] != nil })
@@ -269,7 +269,7 @@ struct TenantOperations: OperationSource {
 
     /// The operator may remove the file first. But `piko tenants remove` is for good.
     private func hadFile(_ tenant: TenantConfig) -> Bool {
-        TenantSuccession.hadFile(tenant, in: records.map) && !store.stored.hasEnded(tenant.id)
+        TenantIdentities.hadFile(tenant, in: records.map) && !store.stored.hasEnded(tenant.id)
     }
 
     private func write<Input>(

@@ -11,7 +11,7 @@ import PikoServerSettings
 /// Applied gifts have records. The node remembers the others by itself.
 final class GiftLedger: NodeFeature {
     /// The owners that nobody may visit.
-    var heirs: Set<OwnerName> { Set(inherited.map(\.owner)) }
+    var inheritors: Set<OwnerName> { Set(inherited.map(\.owner)) }
     private var inherited: Set<Gift> = []
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -142,7 +142,7 @@ final class GiftLedger: NodeFeature {
         let map = parts.records.map
         var found: [OwnerName: Recipient] = [:]
         for tenant in tenants where !TenantKeyHistory.isOutdated(tenant, in: map) {
-            found[.tenant(tenant.id)] = .tenant(id: map.id(of: tenant), keys: TenantSuccession.keys(of: tenant))
+            found[.tenant(tenant.id)] = .tenant(id: map.id(of: tenant), keys: TenantIdentities.keys(of: tenant))
         }
         return found
     }

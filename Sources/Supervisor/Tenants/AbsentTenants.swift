@@ -76,7 +76,7 @@ final class AbsentTenants: NodeFeature {
         var index = OwnerIndex()
         if config.server.domain.isEmpty { return index }
         for (name, outline) in away.flatMap(\.different) where formers.memory.entries[name] == nil {
-            if !TenantSuccession.wasRemoved(name, keys: outline.keys.first, in: records.map) { index.insert(outline.owner(named: name)) }
+            if !TenantIdentities.wasRemoved(name, keys: outline.keys.first, in: records.map) { index.insert(outline.owner(named: name)) }
         }
         for (name, outline) in peers.flatMap(\.different) { index.insert(outline.owner(named: name)) }
         for name in formers.missingFiles {

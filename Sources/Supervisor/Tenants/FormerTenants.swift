@@ -1,4 +1,4 @@
-// Writes the records of `TenantSuccession`, and knows which owners are closed.
+// Writes the records of `TenantIdentities`, and knows which owners are closed.
 
 import PikoControl
 import PikoFeatureSeam
@@ -16,8 +16,8 @@ final class FormerTenants: NodeFeature {
     private let tenants: TenantStore
     private let owners: OwnerService
     private let ledger: GiftLedger
-    private let enrolments: TenantSuccession.Enrolments
-    private var succession = TenantSuccession()
+    private let enrolments: TenantIdentities.Enrolments
+    private var identities = TenantIdentities()
     /// Gets the name of each file that has changed. Nil: other tenants may be blocked or rejected now.
     var filesChanged: (String?) -> Void = { _ in }
     /// Whether another node's file contradicts the tenant. New keys may then be another owner's.
@@ -30,7 +30,7 @@ final class FormerTenants: NodeFeature {
     private var closedSince: [OwnerName: UInt64] = [:]
 
     private static let problemsMax = 20
-    private static let heirAdvice =
+    private static let inheritanceAdvice =
         "proxy.routes, proxy.ports or endpoints has an entry that was meant for another owner of this name; remove that entry first"
 
     init(
@@ -43,7 +43,7 @@ final class FormerTenants: NodeFeature {
         self.owners = owners
         self.ledger = ledger
         let used = { (tenant: String) in usedEnrolments(tenant).union(parts.records.map.list(RecordKey(.tenantEnrolments, tenant))) }
-        enrolments = TenantSuccession.Enrolments(used: used) { id, tenant in
+        enrolments = TenantIdentities.Enrolments(used: used) { id, tenant in
             [tenant, ""].contains { table.index.isRevoked(Revocation(.id, id, tenant: $0)) }
         }
         file = StateFile(.fileTenants, in: parts.state)
@@ -60,8 +60,10 @@ final class FormerTenants: NodeFeature {
     /// With the reason for each.
     var closed: [OwnerName: String] {
         let map = parts.records.map
-        var reasons = Dictionary(uniqueKeysWithValues: ledger.heirs.map { ($0, Self.heirAdvice) })
-        for found in [succession.heirs(in: map, enrolments), succession.usurpers(of: tenants.stored), succession.outdatedFiles(in: map)] {
+        var reasons = Dictionary(uniqueKeysWithValues: ledger.inheritors.map { ($0, Self.inheritanceAdvice) })
+        for found in [
+            identities.inheritors(in: map, enrolments), identities.shadowingFiles(of: tenants.stored), identities.outdatedFiles(in: map),
+        ] {
             for (name, reason) in found { reasons[.tenant(name)] = reason }
         }
         return reasons
@@ -77,11 +79,11 @@ final class FormerTenants: NodeFeature {
 
     func configurationChanged() {
         let setup = lifecycle.setup
-        let before = exchange(&succession, with: TenantSuccession(setup.config, rotated: setup.tokenKeys.rotatedTenants))
+        let before = exchange(&identities, with: TenantIdentities(setup.config, rotated: setup.tokenKeys.rotatedTenants))
         file.refresh()
-        let changedFiles = succession.changedFiles(since: before)
+        let changedFiles = identities.changedFiles(since: before)
         for (name, entry) in changedFiles { noteIfWritten(entry.keys, of: name) }
-        let changes = succession.changes(since: before, in: parts.records.map, enrolments)
+        let changes = identities.changes(since: before, in: parts.records.map, enrolments)
         for change in changes where change.key.kind == .tenantFileID { owners.releaseClaims(ofTenant: change.key.name) }
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
         for (name, entry) in changedFiles { remember(entry, as: name) }
@@ -100,15 +102,15 @@ final class FormerTenants: NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
         guard case .inventory(let updates) = request else { return }
         for case .open(_, _, let facts) in updates where facts["enrolled"] == .bool(true) {
-            guard let tenant = facts["tenant"]?.string, succession.beganAsFile(tenant), let id = facts["jti"]?.string else { continue }
+            guard let tenant = facts["tenant"]?.string, identities.beganAsFile(tenant), let id = facts["jti"]?.string else { continue }
             let key = RecordKey(.tenantEnrolments, tenant)
             let known = parts.records.map.list(key)
-            let used = TenantSuccession.unrevoked(Set(known + [id]), of: tenant, enrolments)
+            let used = TenantIdentities.unrevoked(Set(known + [id]), of: tenant, enrolments)
             if used != known { parts.records.write([.list(key, used)], isBestEffort: true) }
         }
     }
 
-    var missingFiles: [String] { memory.entries.keys.filter { !succession.hasFile($0) } }
+    var missingFiles: [String] { memory.entries.keys.filter { !identities.hasFile($0) } }
 
     /// Ends the tenants whose files went while the node was stopped, or while it rejected them.
     private func endMissingFiles() {
@@ -120,7 +122,7 @@ final class FormerTenants: NodeFeature {
             let isNameFree = tenants.stored.named(name).isEmpty || tenants.stored.reserved.file(ofTenant: name) != nil
             let mayBeMended = [name, ""].contains(where: tenants.hasRejectedFile) && isNameFree
             guard !mayBeMended, let entry = memory.entries[name] else { continue }
-            let change = succession.removal(of: name, entry, in: parts.records.map, enrolments)
+            let change = identities.removal(of: name, entry, in: parts.records.map, enrolments)
             remember(nil, as: name, isNews: change != nil)
             if let change { changes.append(change) }
         }

@@ -72,7 +72,7 @@ struct PeerFiles {
     /// Whether the file of that name is another tenant's. A key may be rotated or replaced node by node.
     func hasOther(than tenant: TenantConfig, in map: RecordMap) -> Bool {
         guard let theirs = different[tenant.id]?.keys else { return false }
-        let ours = TenantSuccession.allKeys(of: tenant)
+        let ours = TenantIdentities.allKeys(of: tenant)
         if ours.contains(where: theirs.contains) { return false }
         return tenant.source == .record || !(ours + theirs).contains(where: TenantKeyHistory(of: tenant.id, in: map).wasReplaced)
     }

@@ -16,7 +16,7 @@ struct TenantClaimTags {
         let name = claim.tenant
         guard !name.isEmpty, let tenant = config.upstream.tenants.first(where: { $0.id == name }) else { return claim }
         var tagged = claim
-        tagged.tenantTag = tag(of: tenant.source == .file ? TenantSuccession.keys(of: tenant) : tenant.ownerID)
+        tagged.tenantTag = tag(of: tenant.source == .file ? TenantIdentities.keys(of: tenant) : tenant.ownerID)
         return tagged
     }
 

@@ -10,7 +10,7 @@ extension RecordKind {
     static let endedTenantKeys = RecordKind("ended-tenant-keys")
 }
 
-/// Each `keys` is a digest from `TenantSuccession.keys`.
+/// Each `keys` is a digest from `TenantIdentities.keys`.
 struct TenantKeyHistory {
     private let map: RecordMap
     private let replaced: RecordKey
@@ -47,7 +47,7 @@ struct TenantKeyHistory {
     /// Whether it comes from the file of an earlier tenant.
     static func isOutdated(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
         guard tenant.source == .file, map.value(RecordKey(.endedTenantKeys, tenant.id)) != nil else { return false }
-        return Self(of: tenant.id, in: map).hasEnded(TenantSuccession.keys(of: tenant))
+        return Self(of: tenant.id, in: map).hasEnded(TenantIdentities.keys(of: tenant))
     }
 
     /// The agents of an earlier tenant must neither connect nor claim.

@@ -12,7 +12,7 @@ struct TenantOutline: Equatable {
 
     init(_ tenant: TenantConfig) {
         let lists = [
-            ("keys", TenantSuccession.allKeys(of: tenant)), ("domains", tenant.domains), ("routes", tenant.routes.map(\.settingText)),
+            ("keys", TenantIdentities.allKeys(of: tenant)), ("domains", tenant.domains), ("routes", tenant.routes.map(\.settingText)),
             ("url", tenant.publicURL.isEmpty ? [] : [tenant.publicURL]), ("hosts", tenant.claims.hosts), ("ports", tenant.claims.ports),
         ]
         json = .object(lists.filter { !$0.1.isEmpty }.map { JSONMember($0.0, JSONValue(strings: $0.1)) })

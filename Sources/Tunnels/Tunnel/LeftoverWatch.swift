@@ -166,7 +166,7 @@ final class LeftoverWatch {
     /// Leaves the reports to the listener's successor.
     func passLosses() {
         collectLosses()
-        for call in exchange(&losses, with: []) { listener.succession?.pass(call: call, to: listener.id) }
+        for call in exchange(&losses, with: []) { listener.handover?.pass(call: call, to: listener.id) }
     }
 
     // MARK: Lost nodes
@@ -184,14 +184,14 @@ final class LeftoverWatch {
         let others = nodes.filter { $0 != home }
         if others.isEmpty { return false }
         let call = JSONValue(fields: ["call": .string("nodes"), "nodes": JSONValue(strings: others)]).documentBytes
-        if listener.isStopping { listener.succession?.pass(call: call, to: listener.id) }
+        if listener.isStopping { listener.handover?.pass(call: call, to: listener.id) }
         listener.current?.calls?.call(call) { [weak self] bytes in
             guard let self, let answer = bytes.flatMap({ JSONValue(document: $0) }) else { return }
             let listener = listener
             for name in answer["gone"]?.allStrings ?? [] {
                 guard let node = UInt64(name) else { continue }
                 cutStreams(at: node)
-                listener.succession?.announce(goneNode: node)
+                listener.handover?.announce(goneNode: node)
             }
         }
         return true

@@ -47,7 +47,7 @@ package final class TunnelListener {
     private var absent: TunnelSession?
     private(set) var isStopping = false
     /// Nil in the library, whose listeners have no successors.
-    package weak var succession: (any ListenerSuccession)?
+    package weak var handover: (any ListenerHandover)?
     private var timer: RetryTimer?
     package var lockout: Lockout?
     /// Whether the last attempt met a suspension or revocation, and another will follow.
@@ -266,7 +266,7 @@ package final class TunnelListener {
 
     /// The server's time to answer is over, so the session counts as lost. Returns whether its open streams may wait.
     func keepsAbsent(_ session: TunnelSession) -> Bool {
-        guard session === current else { return !isStopping || succession?.isShuttingDown == false }
+        guard session === current else { return !isStopping || handover?.isShuttingDown == false }
         absent = session
         current = nil
         retire(session, closingOldest: machine.countRetired())

@@ -20,7 +20,7 @@ final class WorkerAnswers {
     private let connections: ConnectionTable
     private let waitingRoom: WaitingRoom
     private let nodes: NodeTable
-    private let succession: Succession
+    private let succession: WorkerHandover
     private let disconnector: Disconnector
     private let telemetry: WorkerTelemetry
     private let supervisor: SupervisorLink
@@ -30,7 +30,7 @@ final class WorkerAnswers {
 
     init(
         _ loop: Loop, _ setup: WorkerSetup, tunnels: TunnelTable, agents: AgentTable, connections: ConnectionTable,
-        waitingRoom: WaitingRoom, nodes: NodeTable, succession: Succession, disconnector: Disconnector,
+        waitingRoom: WaitingRoom, nodes: NodeTable, succession: WorkerHandover, disconnector: Disconnector,
         telemetry: WorkerTelemetry, supervisor: SupervisorLink
     ) {
         self.loop = loop

@@ -47,7 +47,7 @@ final class ConnectionTable {
     private let telemetry: WorkerTelemetry
     private let tls: WorkerTLS
     private let siblings: SiblingTable
-    private let succession: Succession
+    private let handover: WorkerHandover
     private let admission: Admission
     private let tunnels: TunnelTable
     let entrances: Entrances
@@ -69,20 +69,20 @@ final class ConnectionTable {
     var fell: () -> Void = {}
 
     init(
-        _ loop: Loop, telemetry: WorkerTelemetry, tls: WorkerTLS, siblings: SiblingTable, succession: Succession, admission: Admission,
+        _ loop: Loop, telemetry: WorkerTelemetry, tls: WorkerTLS, siblings: SiblingTable, handover: WorkerHandover, admission: Admission,
         tunnels: TunnelTable, entrances: Entrances
     ) {
         self.loop = loop
         self.telemetry = telemetry
         self.tls = tls
         self.siblings = siblings
-        self.succession = succession
+        self.handover = handover
         self.admission = admission
         self.tunnels = tunnels
         self.entrances = entrances
     }
 
-    var isRetiring: Bool { succession.isRetiring }
+    var isRetiring: Bool { handover.isRetiring }
 
     // MARK: Arrivals
 
@@ -165,7 +165,7 @@ final class ConnectionTable {
         connection.start(isKept: arrival.sibling != nil)
         // The admin port answers to the end: that the node drains is read there.
         if admission.isDraining, arrival.listener.carriesTraffic { connection.finishSoon(quiet: Drain.quiet) }
-        if !admission.isDraining, succession.next() != nil, !connection.isRelayed || !tunnels.keepsSessions { connection.moveSoon() }
+        if !admission.isDraining, handover.next() != nil, !connection.isRelayed || !tunnels.keepsSessions { connection.moveSoon() }
     }
 
     func track(_ connection: any TrackedConnection) {
@@ -175,7 +175,7 @@ final class ConnectionTable {
 
     func track(_ client: HTTP2Client) {
         http2[ObjectIdentifier(client)] = client
-        if admission.isDraining || succession.next() != nil { client.goAway() }
+        if admission.isDraining || handover.next() != nil { client.goAway() }
     }
 
     // MARK: Ends
@@ -193,7 +193,7 @@ final class ConnectionTable {
     ) {
         let listener = connection.listener
         untrack(connection)
-        if let successor = succession.next() {
+        if let successor = handover.next() {
             siblings.move(descriptor, to: successor, listener: listener, client: peer, moves: moves, input: input)
             return fell()
         }

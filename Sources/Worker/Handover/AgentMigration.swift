@@ -10,7 +10,7 @@ final class AgentMigration {
     private let loop: Loop
     private let tunnels: TunnelTable
     private let admission: Admission
-    private let succession: Succession
+    private let handover: WorkerHandover
     private var known: Set<UInt64> = []
     private var waiting: ArraySlice<(tunnel: Tunnel, due: Instant)> = []
     /// Tunnels that gave up their quotas for their successors.
@@ -25,11 +25,11 @@ final class AgentMigration {
     /// How long a tunnel may serve outside its quotas.
     private static let releaseTime = Duration.seconds(20)
 
-    init(_ loop: Loop, tunnels: TunnelTable, admission: Admission, succession: Succession) {
+    init(_ loop: Loop, tunnels: TunnelTable, admission: Admission, handover: WorkerHandover) {
         self.loop = loop
         self.tunnels = tunnels
         self.admission = admission
-        self.succession = succession
+        self.handover = handover
         timer = CallbackTimer(loop) { [unowned self] in advance() }
     }
 
@@ -44,7 +44,7 @@ final class AgentMigration {
     }
 
     private func advance() {
-        let hasSuccessor = !admission.isDraining && succession.next() != nil
+        let hasSuccessor = !admission.isDraining && handover.next() != nil
         if hasSuccessor { askNext() }
         while let (tunnel, quotas, due) = released.first, due <= loop.now {
             released.removeFirst()

@@ -17,7 +17,7 @@ final class Retirement {
     private let telemetry: WorkerTelemetry
     private let tls: WorkerTLS
     private let siblings: SiblingTable
-    private let succession: Succession
+    private let succession: WorkerHandover
     private let entrances: Entrances
     private let tunnels: TunnelTable
     private let data: DataTable
@@ -47,7 +47,7 @@ final class Retirement {
     private static let flushAfter = Duration.milliseconds(10)
 
     init(
-        _ loop: Loop, worker: UInt32, telemetry: WorkerTelemetry, tls: WorkerTLS, siblings: SiblingTable, succession: Succession,
+        _ loop: Loop, worker: UInt32, telemetry: WorkerTelemetry, tls: WorkerTLS, siblings: SiblingTable, succession: WorkerHandover,
         entrances: Entrances, tunnels: TunnelTable, data: DataTable, connections: ConnectionTable, links: NodeLinks,
         admission: Admission, supervisor: SupervisorLink
     ) {
@@ -64,7 +64,7 @@ final class Retirement {
         self.links = links
         self.admission = admission
         self.supervisor = supervisor
-        migration = AgentMigration(loop, tunnels: tunnels, admission: admission, succession: succession)
+        migration = AgentMigration(loop, tunnels: tunnels, admission: admission, handover: succession)
         tunnels.opened = { [unowned self] in moveSessions() }
         tunnels.ended = { [unowned self] in ended($0) }
     }

@@ -92,7 +92,7 @@ struct StickyRouting {
         guard origin.isRelayed else { return isLocal && needs.affinity == .none && !endpoint.tunnels.isEmpty }
         if route.machine.relaying == .last { return true }
         // The session may have gone to another worker while the request was on its way.
-        return !endpoint.tunnels.isEmpty && !port.data.succession.isRetiring && !choice(list, route).hasFreshDeparture
+        return !endpoint.tunnels.isEmpty && !port.data.handover.isRetiring && !choice(list, route).hasFreshDeparture
     }
 
     /// Nil if the best session is at this node. `skipsThisNode`: none of this node's agents can take the request.

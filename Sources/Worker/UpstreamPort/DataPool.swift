@@ -127,7 +127,7 @@ final class DataPool {
     /// Those that a request may wait for. The others end or leave after their exchange, which may be a long download.
     var reusableCount: Int {
         var count = 0
-        for group in groups where !group.idle.isClosed { count += table.succession.isRetiring ? group.idle.count : group.count }
+        for group in groups where !group.idle.isClosed { count += table.handover.isRetiring ? group.idle.count : group.count }
         return count
     }
 
@@ -211,14 +211,14 @@ final class DataPool {
 
     /// Gives what waits to the workers that follow, when this one retires; with TLS it is closed, and the agent opens others.
     func giveIfRetiring() {
-        guard table.succession.isRetiring else { return }
+        guard table.handover.isRetiring else { return }
         for group in groups {
             // Whoever gets one would not know when it ends.
             if group.limit != nil {
                 group.idle.close()
                 continue
             }
-            while group.idle.count > 0, let sibling = table.succession.next(), let idle = group.idle.take() as? DataUpstream {
+            while group.idle.count > 0, let sibling = table.handover.next(), let idle = group.idle.take() as? DataUpstream {
                 table.give(idle, of: endpoint, to: sibling, token: group.token)
             }
         }

@@ -16,7 +16,7 @@ final class DataTable {
     let loop: Loop
     private(set) var limits: ServerConfig.Direct
     let telemetry: WorkerTelemetry
-    let succession: Succession
+    let handover: WorkerHandover
     let agents: AgentTable
     private let routes: RouteTable
     private let siblings: SiblingTable
@@ -33,14 +33,14 @@ final class DataTable {
 
     init(
         _ loop: Loop, _ limits: ServerConfig.Direct, telemetry: WorkerTelemetry, routes: RouteTable, siblings: SiblingTable,
-        succession: Succession, agents: AgentTable, entrances: Entrances, supervisor: SupervisorLink
+        handover: WorkerHandover, agents: AgentTable, entrances: Entrances, supervisor: SupervisorLink
     ) {
         self.loop = loop
         self.limits = limits
         self.telemetry = telemetry
         self.routes = routes
         self.siblings = siblings
-        self.succession = succession
+        self.handover = handover
         self.agents = agents
         self.entrances = entrances
         self.supervisor = supervisor
@@ -116,7 +116,7 @@ final class DataTable {
         let (agent, isUsed, name) = (connection.agent, connection.isReused, endpoint.name)
         DataGift.send(connection.takeChannel()) { [self] descriptor in
             // Meanwhile the sibling may have been told that nothing comes any more.
-            if let target = siblings.isLinked(sibling) ? sibling : succession.next() {
+            if let target = siblings.isLinked(sibling) ? sibling : handover.next() {
                 siblings.moveData(descriptor, to: target, endpoint: name, agent: agent, isUsed: isUsed, token: token)
             } else if let kept = try? Stream(loop, adopting: descriptor) {
                 take(kept, endpoint: name, agent: agent, isUsed: isUsed, token: token)

@@ -39,12 +39,12 @@ extension RecordChange {
 extension TenantRecords {
     /// Whether a file with these keys would hide another tenant.
     func hasOther(than keys: String, named name: String) -> Bool {
-        config(named: name).map { TenantSuccession.keys(of: $0) != keys } ?? false
+        config(named: name).map { TenantIdentities.keys(of: $0) != keys } ?? false
     }
 }
 
 /// The tenants of one configuration, and the operator's settings for them.
-struct TenantSuccession {
+struct TenantIdentities {
     /// What the node knows about the enrolment tokens of a tenant's devices.
     struct Enrolments {
         let used: (_ tenant: String) -> Set<String>
@@ -94,7 +94,7 @@ struct TenantSuccession {
     }
 
     /// The records for the step from an earlier configuration to this one.
-    func changes(since before: TenantSuccession, in map: RecordMap, _ enrolments: Enrolments) -> [RecordChange] {
+    func changes(since before: TenantIdentities, in map: RecordMap, _ enrolments: Enrolments) -> [RecordChange] {
         let names = Set(before.holders.keys).union(holders.keys).union(before.gifts.keys)
         return names.flatMap { name -> [RecordChange] in
             let key = RecordKey(.formerTenant, name)
@@ -132,7 +132,7 @@ struct TenantSuccession {
     func beganAsFile(_ name: String) -> Bool { holders[name]?.beganAsFile == true }
 
     /// The tenants from files that are new, or have other settings or gifts.
-    func changedFiles(since before: TenantSuccession) -> [String: FileTenantMemory.Entry] {
+    func changedFiles(since before: TenantIdentities) -> [String: FileTenantMemory.Entry] {
         holders.compactMapValues { tenant in
             let name = tenant.id
             let isSame = before.holders[name] == tenant && before.gifts[name] == gifts[name]
@@ -158,7 +158,7 @@ struct TenantSuccession {
     }
 
     /// The tenants that nobody may visit, with the reason. Nothing can refuse a file, as the API refuses such a tenant.
-    func heirs(in map: RecordMap, _ enrolments: Enrolments) -> [String: String] {
+    func inheritors(in map: RecordMap, _ enrolments: Enrolments) -> [String: String] {
         if map.count(of: .formerTenant) == 0 { return [:] }
         return holders.compactMapValues { tenant in Former.named(tenant.id, in: map).flatMap { obstacle(to: tenant, $0, enrolments) } }
     }
@@ -186,7 +186,7 @@ struct TenantSuccession {
     }
 
     /// The same for files that hide another tenant. That one may still be in effect at other nodes, so no record tells of it.
-    func usurpers(of stored: TenantRecords) -> [String: String] {
+    func shadowingFiles(of stored: TenantRecords) -> [String: String] {
         if gifts.isEmpty { return [:] }
         return holders.compactMapValues { tenant in
             guard tenant.source == .file, gifts[tenant.id] != nil, stored.hasOther(than: Self.keys(of: tenant), named: tenant.id) else {
@@ -208,7 +208,7 @@ struct TenantSuccession {
         "proxy.routes, proxy.ports or endpoints still has an entry for a removed tenant of this name; remove that entry first"
 
     /// Whether the file still accepts the former key, or has changed in place here while only another node lacked it.
-    private func hasRotated(_ holder: TenantConfig, from former: Former, _ before: TenantSuccession, _ map: RecordMap) -> Bool {
+    private func hasRotated(_ holder: TenantConfig, from former: Former, _ before: TenantIdentities, _ map: RecordMap) -> Bool {
         let isJudgedNew = map.id(of: holder) == Self.fileID(of: holder, after: former)
         guard former.wasFile, holder.source == .file, !isJudgedNew else { return false }
         if before.hasFile(holder.id), before.holders[holder.id].map(Self.keys) == former.keys { return true }
@@ -222,7 +222,7 @@ struct TenantSuccession {
     }
 
     /// A tenant that was closed must not pass for the owner of the earlier one's things when it returns.
-    private func leaving(_ old: TenantConfig, after former: Former?, _ before: TenantSuccession, _ enrolments: Enrolments) -> Former {
+    private func leaving(_ old: TenantConfig, after former: Former?, _ before: TenantIdentities, _ enrolments: Enrolments) -> Former {
         let wasClosed = former.flatMap { before.obstacle(to: old, $0, enrolments) } != nil
         let devices = (old.beganAsFile ? enrolments.used(old.id) : []).union(former?.enrolments ?? [])
         // `GiftLedger` knows which gifts were meant for the stored tenant that the file has hidden.

@@ -7,7 +7,7 @@ import Testing
 
 @testable import PikoSupervisor
 
-@Suite struct TenantSuccessionTests {
+@Suite struct TenantIdentitiesTests {
     /// A step is "-" without the tenant, or its source and its keys, such as "file:new,old". "+route" adds a route to it.
     private static func config(_ step: Substring) throws -> ServerConfig {
         var config = ServerConfig()
@@ -41,19 +41,19 @@ import Testing
         ("file:a adopted:a - file:b", true, "new, closed"),
     ])
     func tellsCustomersApart(history: String, hasDevices: Bool, expected: String) throws {
-        let enrolments = TenantSuccession.Enrolments(used: { _ in hasDevices ? ["image"] : [] }, isRevoked: { _, _ in false })
+        let enrolments = TenantIdentities.Enrolments(used: { _ in hasDevices ? ["image"] : [] }, isRevoked: { _, _ in false })
         let configs = try history.split(separator: " ").map(Self.config)
         var map = RecordMap()
-        var current = TenantSuccession()
+        var current = TenantIdentities()
         for config in configs {
-            let next = TenantSuccession(config)
+            let next = TenantIdentities(config)
             let changes = next.changes(since: current, in: map, enrolments)
             try map.apply(changes, as: RecordAuthor(node: "a", run: 1))
             current = next
         }
         let tenant = try #require(configs.last?.upstream.tenants.first)
         var verdict = map.id(of: tenant).isEmpty ? "same" : "new"
-        if !current.heirs(in: map, enrolments).isEmpty { verdict += ", closed" }
+        if !current.inheritors(in: map, enrolments).isEmpty { verdict += ", closed" }
         if !current.outdatedFiles(in: map).isEmpty { verdict += ", outdated" }
         #expect(verdict == expected)
     }

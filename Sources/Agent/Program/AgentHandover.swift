@@ -4,8 +4,8 @@
 internal import PikoCrypto
 internal import PikoTunnels
 
-/// The succession of one process's listeners.
-final class Succession: ListenerSuccession {
+/// The handover of one process's listeners.
+final class AgentHandover: ListenerHandover {
     private unowned let listeners: ListenerSet
     var isShuttingDown = false
     var predecessor: Predecessor? { didSet { predecessor?.succession = self } }

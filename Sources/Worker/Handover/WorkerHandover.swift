@@ -1,7 +1,7 @@
 // Who gets what this worker gives away once a newer generation serves.
 
 /// The workers that follow this one.
-final class Succession {
+final class WorkerHandover {
     private let siblings: SiblingTable
     /// This worker's generation.
     var generation: UInt32
