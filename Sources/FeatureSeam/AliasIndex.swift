@@ -42,7 +42,7 @@ package struct AliasIndex: Sendable {
     }
 
     /// Another device's alias that would make some name ambiguous, as berlin does beside berlin-1.
-    package func rival(of alias: String, for device: String) -> (device: String, alias: String)? {
+    package func competitor(of alias: String, for device: String) -> (device: String, alias: String)? {
         let longer = alias + "-"
         let shorter = Set(Self.beginnings(of: alias).map(String.init))
         let found = aliases.filter { $0.key != device && (shorter.contains($0.value) || $0.value.hasPrefix(longer)) }

@@ -20,7 +20,7 @@ public struct FieldRecords {
     /// The values in effect.
     public private(set) var fields: Fields
     /// All values of the fields that were written at several nodes at once, until a write has seen them.
-    public private(set) var rivals: [String: [JSONValue]] = [:]
+    public private(set) var conflicts: [String: [JSONValue]] = [:]
     private var overridden: Set<String> = []
     /// The overridden fields that a base without the mark has changed since.
     private var outdated: Set<String> = []
@@ -56,7 +56,7 @@ public struct FieldRecords {
             }
             let value = StrictestValue.of(values, at: path)
             fields[path] = value == .null ? nil : value
-            if values.contains(where: { $0 != values[0] }) { rivals[path] = values }
+            if values.contains(where: { $0 != values[0] }) { conflicts[path] = values }
         }
     }
 
@@ -68,13 +68,13 @@ public struct FieldRecords {
     /// The fields to write for a new version: those that differ, and the contested ones that the request names.
     public func patch(to new: Fields, naming isNamed: (String) -> Bool) -> Fields {
         let changed = Set(fields.keys).union(new.keys).filter { fields[$0] != new[$0] }
-        return Dictionary(uniqueKeysWithValues: changed.union(rivals.keys.filter(isNamed)).map { ($0, new[$0] ?? .null) })
+        return Dictionary(uniqueKeysWithValues: changed.union(conflicts.keys.filter(isNamed)).map { ($0, new[$0] ?? .null) })
     }
 
     /// The overrides for a patch. Write a new copy of the base with them.
     public func changes(for patch: Fields) -> [RecordChange] {
         outdated.union(patch.keys).union(patch.keys.compactMap(StrictestValue.companion)).sorted().map { path in
-            let unseen = patch[path] == nil ? rivals[path] : nil
+            let unseen = patch[path] == nil ? conflicts[path] : nil
             let bytes = JSONValue(fields: ["value": patch[path] ?? fields[path], "rivals": unseen.map(JSONValue.array)]).documentBytes
             return bytes.count <= RecordLimits.restrictiveBytesMax ? .restrict(key(path), bytes) : .set(key(path), bytes)
         }

@@ -22,7 +22,7 @@ package enum StrictestValue {
         }
         // Without any key, the server would not start, or would need no tokens. A list that has only grown is the longer one.
         if signingKeys.contains(path) { return common(latest, present) ?? present.min { secrets($0).count < secrets($1).count } ?? latest }
-        if path == RivalPorts.path { return RivalPorts.guarding(latest, like: present) }
+        if path == ConflictingPorts.path { return ConflictingPorts.guarding(latest, like: present) }
         return latest
     }
 
@@ -50,7 +50,7 @@ package enum StrictestValue {
     /// Whether a further value has a guard that the others may lack.
     static func mayRestrict(_ value: JSONValue, beyond values: [JSONValue], at path: String) -> Bool {
         if path == "endpoints" { return value.array?.isEmpty == false }
-        let isGuard = ["public", "public_http", "access.allow", "access.deny", RivalPorts.path].contains(where: path.hasSuffix)
+        let isGuard = ["public", "public_http", "access.allow", "access.deny", ConflictingPorts.path].contains(where: path.hasSuffix)
         return isGuard && of(values + [value], at: path) != of(values, at: path)
     }
 

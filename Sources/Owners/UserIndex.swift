@@ -103,10 +103,10 @@ public struct UserIndex {
         }
         if fleets.contains(user.name) { return "\(user.name) can serve the names of a fleet's devices; revoke the user" }
         for name in Owner.exactNames(in: user.scope) {
-            guard let rival = names.rival(of: user.name, for: name) else { continue }
+            guard let competitor = names.competitor(of: user.name, for: name) else { continue }
             // A grant does not take a claim away, so either user may have the visitors.
             let isGrantedTwice = names.grantee(of: name)?.user.map { $0 != user.name } ?? false
-            return "\(name.phrase) \(isGrantedTwice ? "is also granted to" : "belongs to") \(rival); take it from one of them"
+            return "\(name.phrase) \(isGrantedTwice ? "is also granted to" : "belongs to") \(competitor); take it from one of them"
         }
         if let other = holder(ofEmail: user.email, besides: user) {
             return "\(other.name) also has the address \(user.email), so its login counts for neither; take it from one of them"
@@ -278,10 +278,10 @@ public struct UserIndex {
         users[id] = user
         if let email = user?.email, !email.isEmpty { byEmail[email, default: []].insert(id) }
         if users[id]?.reach.isEmpty == false { usersWithReach.insert(id) } else { usersWithReach.remove(id) }
-        let rivals = Set((byName[name] ?? []) + [id]).compactMap { users[$0] }.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
-        byName[name] = rivals.isEmpty ? nil : rivals.map(\.id)
-        changes.users.formUnion(rivals.map(\.id))
-        if let owner = rivals.first { held.insert(Owner(user: name, owner.scope, created: owner.created)) }
+        let competitors = Set((byName[name] ?? []) + [id]).compactMap { users[$0] }.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
+        byName[name] = competitors.isEmpty ? nil : competitors.map(\.id)
+        changes.users.formUnion(competitors.map(\.id))
+        if let owner = competitors.first { held.insert(Owner(user: name, owner.scope, created: owner.created)) }
         guard record?.isEnded == true else { return }
         ended.insert(id)
         if endings[name].map({ ($0.time, $0.user) < (time, id) }) ?? true { endings[name] = Ending(user: id, time: time) }

@@ -80,11 +80,11 @@ import Testing
         let services = Self.backends + [backend("c", in: "other")]
         var (owner, thief) = (ingress("shop/i", ["\(host) Prefix / a"]), ingress("other/i", age: 1, ["\(host) Prefix / c"]))
         (owner.endpointAnnotation, thief.endpointAnnotation) = ("api", "api")
-        let rival = service("other/s", age: 2, annotations: ["endpoint": "api"])
+        let competitor = service("other/s", age: 2, annotations: ["endpoint": "api"])
         let before = plan(services, [owner]) { $0.namespaces = ["*"] }
         let held = try #require(before.outcomes[owner.metadata.key]?.held)
         func served(after previous: Plan?) -> [String] {
-            let result = plan(services + [rival], [owner, thief], after: previous) { $0.namespaces = ["shop", "other"] }
+            let result = plan(services + [competitor], [owner, thief], after: previous) { $0.namespaces = ["shop", "other"] }
             return held.map { ask(result.routes[$0], "/", host: host == "a.test" ? host : "x.a.test") }
         }
         #expect(served(after: nil) != ["a"])

@@ -130,8 +130,8 @@ private final class ClaimScenario {
         #expect(indexes.allSatisfy { $0.records == indexes[0].records }, "seed \(seed): the nodes disagree")
         for agent in agents { #expect(indexes[0][agent.name]?.endpoint == agent.endpoint, "seed \(seed): a loser was not told") }
         for claim in indexes[0].records.values {
-            let rivals = grants.filter { $0.name == claim.name && $0.round >= claim.round }
-            #expect(claim.granted == rivals.map(\.granted).min(), "seed \(seed): the older claim of \(claim.name) lost")
+            let competitors = grants.filter { $0.name == claim.name && $0.round >= claim.round }
+            #expect(claim.granted == competitors.map(\.granted).min(), "seed \(seed): the older claim of \(claim.name) lost")
             #expect(TenantRules().objection(to: claim.name, of: claim.endpoint.text, isNew: false) == nil)
             settled[claim.name] = indexes[0][claim.name]?.endpoint
         }

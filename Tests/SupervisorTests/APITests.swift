@@ -17,7 +17,7 @@ import Testing
         return StoredTenant(id: id, name: name, created: 1, settings: document)
     }
 
-    @Test(arguments: [false, true]) func everyNodeKeepsTheSameOfTwoRivals(isReversed: Bool) throws {
+    @Test(arguments: [false, true]) func everyNodeKeepsTheSameOfTwoCompetitors(isReversed: Bool) throws {
         let domain = #"{"domains":["a.test"]}"#
         let tenants = try [
             Self.tenant("1", "acme", domain), Self.tenant("2", "acme"), Self.tenant("3", "beta", domain),

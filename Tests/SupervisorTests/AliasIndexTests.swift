@@ -27,8 +27,8 @@ import Testing
     }
 
     @Test(arguments: ["acme/berlin-1", "acme/berlin", "acme/berlin-1-ssh"]) mutating func aClashResolvesToNothing(alias: String) {
-        #expect(index.rival(of: alias, for: Self.other)?.device == Self.box)
-        #expect(index.rival(of: alias, for: Self.box) == nil)
+        #expect(index.competitor(of: alias, for: Self.other)?.device == Self.box)
+        #expect(index.competitor(of: alias, for: Self.box) == nil)
         index.set(alias, of: Self.other)
         #expect(index.realName(of: "acme/berlin-1-ssh") == nil)
         index.set(nil, of: Self.other)

@@ -87,7 +87,7 @@ import Testing
         let seen = FieldRecords(kind, id: "1", base: guarded, overrides: map.all) { _ in false }
         try map.apply(seen.changes(for: [:]), as: author)
         let document = FieldRecords(kind, id: "1", base: seen.fields, overrides: map.all)
-        #expect(document.fields["public"] == .bool(false) && document.rivals["endpoints"]?.contains(value(#"["a"]"#)) == true)
+        #expect(document.fields["public"] == .bool(false) && document.conflicts["endpoints"]?.contains(value(#"["a"]"#)) == true)
     }
 
     @Test func aGuardOfALaterVersionClosesItsEndpoints() {

@@ -169,7 +169,7 @@ public struct ClaimIndex {
         return claim
     }
 
-    /// Forgets the records whose hold has ended. Returns whether there were any: a rival record may win now.
+    /// Forgets the records whose hold has ended. Returns whether there were any: a competing record may win now.
     @discardableResult
     public mutating func expire(now: UInt64) -> Bool {
         let ended = records.values.filter { $0.heldUntil <= now / 1_000 }.map(\.name).sorted()

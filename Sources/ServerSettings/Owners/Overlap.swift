@@ -7,7 +7,7 @@ import PikoText
 public struct Overlap: Equatable, Sendable {
     /// The key in a tenant's settings.
     public let key: String
-    public let rival: OwnerName
+    public let competitor: OwnerName
     public let reason: String
 }
 
@@ -23,14 +23,14 @@ extension OwnerMap {
     }
 
     /// Another owner to whom one of the tenant's routes or domains would lead here. Nested domains share no host.
-    public func rival(ofHostsOf tenant: Owner) -> OwnerName? {
+    public func competitor(ofHostsOf tenant: Owner) -> OwnerName? {
         for holding in tenant.hosts where holding.kind == .route || holding.isDomain {
             let domain = Wildcard.base(of: holding.name)
             if server.isForAllOwners(domain: domain) { continue }
             var names: Set = [holding.name, "*." + DomainName.parent(holding.name)]
             if holding.isWildcard { names = configured.names(in: domain).union(claimed.names(in: domain)) }
-            let rivals = names.flatMap(holdings(named:)).filter { $0.endpoint != nil || $0.isDomain }.map(receiver)
-            if let rival = rivals.filter({ $0 != tenant.name }).min() { return rival }
+            let competitors = names.flatMap(holdings(named:)).filter { $0.endpoint != nil || $0.isDomain }.map(receiver)
+            if let competitor = competitors.filter({ $0 != tenant.name }).min() { return competitor }
         }
         return nil
     }
@@ -39,13 +39,15 @@ extension OwnerMap {
     public func tenant(withPortOf owner: Owner, replacing before: Owner?) -> OwnerName? {
         let gained = owner.ports.filter { wanted in before?.ports.contains { wanted.clamped(to: $0) == wanted } != true }
         if gained.isEmpty { return nil }
-        let rivals = configured.owners.values.filter { other in other.ports.contains { taken in gained.contains { $0.overlaps(taken) } } }
-        return rivals.map(\.name).filter { $0 != owner.name }.min()
+        let competitors = configured.owners.values.filter { other in
+            other.ports.contains { taken in gained.contains { $0.overlaps(taken) } }
+        }
+        return competitors.map(\.name).filter { $0 != owner.name }.min()
     }
 
     private func overlap(ofPorts ports: [ClosedRange<UInt16>]) -> Overlap? {
         guard let port = recorded.firstSinglePort(in: ports), let user = grantee(of: .port(port)) else { return nil }
-        return Overlap(key: "claims.ports", rival: user, reason: "\(user.phrase) has \"\(port)\"")
+        return Overlap(key: "claims.ports", competitor: user, reason: "\(user.phrase) has \"\(port)\"")
     }
 
     /// `isStrict`: whether wildcard grants, and the hosts of users' and fleets' endpoints, stand in the way too.
@@ -54,7 +56,7 @@ extension OwnerMap {
         if wanted.kind == .grant && wanted.name.hasPrefix("*") || server.key(of: wanted.name) != nil { return nil }
         if wanted.isDomain, base == server.usual.domain {
             guard let user = recorded.owners.keys.compactMap(\.user).min() else { return nil }
-            return Overlap(key: wanted.kind.rawValue, rival: .user(user), reason: "user \"\(user)\" has endpoints in \"\(base)\"")
+            return Overlap(key: wanted.kind.rawValue, competitor: .user(user), reason: "user \"\(user)\" has endpoints in \"\(base)\"")
         }
         let above = Self.ancestors(of: base).prefix { !server.isForAllOwners(domain: $0) }
         var near = holdings(named: wanted.name) + routes(for: base) + above.flatMap(domains(at:))
@@ -65,7 +67,7 @@ extension OwnerMap {
         var found = near.first { collides(wanted, with: $0, isStrict: isStrict) }
         if found == nil, isStrict { found = wildcardRoute(hiddenBy: wanted) }
         if found == nil, wanted.isDomain { found = first(atOrBelow: base) { collides(wanted, with: $0, isStrict: isStrict) } }
-        return found.map { Overlap(key: wanted.kind.rawValue, rival: receiver(of: $0), reason: ownership(of: $0)) }
+        return found.map { Overlap(key: wanted.kind.rawValue, competitor: receiver(of: $0), reason: ownership(of: $0)) }
     }
 
     /// The operator's wildcard route that gives the host of a tenant's exact route to a third owner.
@@ -115,7 +117,7 @@ extension OwnerMap {
     private var contestedGrants: [String] {
         let grants = configured.owners.values.lazy.flatMap(\.hosts).filter { $0.kind == .grant }
         return grants.compactMap { grant in
-            rival(ofGrant: grant).map { Self.contest(grant.owner, $0, over: "\"\(grant.name)\"") }
+            competitor(ofGrant: grant).map { Self.contest(grant.owner, $0, over: "\"\(grant.name)\"") }
         }.sorted()
     }
 
@@ -139,7 +141,7 @@ extension OwnerMap {
     }
 
     /// The other owner that has a granted host, or the domain of a wildcard. Nothing refuses such a grant in a tenant's file.
-    func rival(ofGrant grant: Holding) -> OwnerName? {
+    func competitor(ofGrant grant: Holding) -> OwnerName? {
         guard grant.kind == .grant, grant.name != "*" else { return nil }
         let above = Self.ancestors(of: grant.name).lazy.compactMap { domains(at: $0).first { $0.kind == .domain } }.first
         let owner = (grant.isWildcard ? nil : place(of: grant.name).owner).flatMap { $0 == grant.owner ? nil : $0 } ?? above?.owner
@@ -185,13 +187,13 @@ extension OwnerMap {
     }
 
     /// Who else has the host or port, or nil. A route to one of the user's own endpoints takes nothing.
-    public func rival(of user: String, for name: ClaimName) -> String? {
+    public func competitor(of user: String, for name: ClaimName) -> String? {
         let grantee = grantee(of: name)?.user
         if let grantee, grantee != user { return "the user \(grantee)" }
         if grantee == nil, let tenant = tenant(thatMayClaim: name) { return "the tenant \(tenant)" }
         guard case .host(let host) = name, let reason = reservation(of: host, against: user) else { return nil }
         if reason == .routed, routes(for: host).first(where: \.isWhole)?.endpoint.flatMap(OwnerName.firstWord) == user { return nil }
-        let tenant = overlap(of: Holding(.grant, host, of: .user(user)))?.rival.tenant
+        let tenant = overlap(of: Holding(.grant, host, of: .user(user)))?.competitor.tenant
         if reason == .routed { return tenant.map { "a route of the tenant \($0)" } ?? "a route" }
         return tenant.map { "the tenant \($0)" } ?? "the server"
     }

@@ -160,7 +160,7 @@ public struct OwnerMap: Sendable {
     }
 
     /// Whether it only grants a name that the owner has already.
-    private func isVoid(_ holding: Holding, beside owner: OwnerName) -> Bool { rival(ofGrant: holding) == owner }
+    private func isVoid(_ holding: Holding, beside owner: OwnerName) -> Bool { competitor(ofGrant: holding) == owner }
 
     /// Whether another owner could still claim a host in the domain, from a wildcard above it.
     private func isOpenToClaims(_ domain: String, against owner: OwnerName) -> Bool {

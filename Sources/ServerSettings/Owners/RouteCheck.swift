@@ -41,7 +41,7 @@ enum RouteCheck {
     /// The operator's gives way to tenants' exact hosts.
     static func conflict(of tenant: Owner, in owners: OwnerMap) -> String? {
         func isOthersRoute(_ other: Holding) -> Bool { other.kind == .route && other.owner != .operator && other.owner != tenant.name }
-        func rival(inDomain name: String) -> Holding? {
+        func competitor(inDomain name: String) -> Holding? {
             if let first = owners.domains(at: name).first, first.owner != tenant.name { return first }
             return owners.configured["*." + name].first(where: isOthersRoute)
         }
@@ -51,7 +51,7 @@ enum RouteCheck {
             if let other = owners.routes(named: host).first?.owner, other != tenant.name {
                 return "routes: \(other == .operator ? "proxy.routes" : other.phrase) has the host \"\(host)\"; remove it from one"
             }
-            if let other = (rival(inDomain: host) ?? rival(inDomain: DomainName.parent(host)))?.owner {
+            if let other = (competitor(inDomain: host) ?? competitor(inDomain: DomainName.parent(host)))?.owner {
                 return
                     "routes: \"\(host)\" is in a domain of \(other == .operator ? "proxy.public_url" : other.phrase); choose another host"
             }

@@ -102,7 +102,7 @@ package struct TenantFileLedger: Equatable {
         func isHeld(_ name: Name, _ holding: Holding?) -> Bool {
             guard files[name] != file, let holding, let overlap = held().overlap(of: holding) else { return false }
             let noun = name.kind.rawValue
-            var remedy = overlap.rival.user != nil ? "take the name from the user" : "free the host with piko server release"
+            var remedy = overlap.competitor.user != nil ? "take the name from the user" : "free the host with piko server release"
             if name.kind == .route, !held().routes(for: name.text).isEmpty { remedy = "move it to proxy.routes" }
             let message = "\(overlap.key): \(overlap.reason), so the file applies without that \(noun); remove the \(noun), or \(remedy)"
             if !messages.contains(message) { messages.append(message) }
@@ -126,24 +126,24 @@ package struct TenantFileLedger: Equatable {
         var claimants: [Name: Set<String>] = [:]
         for (file, tenant) in claims { for name in Self.names(of: tenant) { claimants[name, default: []].insert(file) } }
         for (file, words) in broken { for word in words { claimants[Name(kind: .domain, text: word)]?.insert(file) } }
-        let rivals = claimants.filter { $0.value.count > 1 }.mapValues { $0.sorted() }
+        let competitors = claimants.filter { $0.value.count > 1 }.mapValues { $0.sorted() }
         for (file, tenant) in claims { for name in Self.hosts(of: tenant) { claimants[name, default: []].insert(file) } }
         let before = files
         var rejected = Set(broken.keys).union(config.upstream.tenants.flatMap(Self.names).flatMap { claimants[$0] ?? [] })
         while true {
             files = before.filter { name, owner in rejected.contains(owner) || claimants[name]?.contains(owner) == true }
-            let refusals = refusals(of: claims, rivals).merging(collisions(of: claims, config)) { $0 + $1 }
+            let refusals = refusals(of: claims, competitors).merging(collisions(of: claims, config)) { $0 + $1 }
             let failing = refusals.filter { $0.value.contains { $0.rejectsFile(config) } }.keys
             if rejected.isSuperset(of: failing) { return refusals }
             rejected.formUnion(failing)
         }
     }
 
-    private func refusals(of claims: [String: TenantConfig], _ rivals: [Name: [String]]) -> [String: [Refusal]] {
+    private func refusals(of claims: [String: TenantConfig], _ competitors: [Name: [String]]) -> [String: [Refusal]] {
         var refusals: [String: [Refusal]] = [:]
         for (file, tenant) in claims {
             for name in Self.names(of: tenant) where files[name] != file {
-                guard let other = files[name] ?? rivals[name]?.first(where: { $0 != file }) else { continue }
+                guard let other = files[name] ?? competitors[name]?.first(where: { $0 != file }) else { continue }
                 refusals[file, default: []].append(refusal(of: name, other: other))
             }
         }

@@ -97,16 +97,16 @@ final class GuardTable: NodeFeature {
         let contested = tenants.stored.contested.sorted().compactMap { tenants.stored[$0] }
         // In this order, a node that does not use the shared list states the same rules to other nodes as one that does.
         var next = (settings.map(unusedGuards) ?? []) + addedInOrder
-        next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
-        next += contested.flatMap(\.rivalRules)
+        next += (settings?.conflictingRules ?? []).map { GuardList($0, from: .concurrent) }
+        next += contested.flatMap(\.conflictingRules)
         next += Set(formers.closed.keys).union(absent.closed.keys.map(OwnerName.tenant)).sorted().map(Self.closing)
         readiness.settings = ServingState.Settings(
             failure: shared.failure, lacksSharedGuard: shared.failure != nil && next.contains(Self.closure), isProxyClosed: isProxyClosed)
         if readiness.state.closesEndpoints { next.insert(Self.lossClosure, at: 0) }
         next.removeAll { !$0.hasEffect }
 
-        var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
-        fields += contested.flatMap { tenant in (tenant.overrides?.rivals ?? [:]).keys.map { "\($0) of the tenant \(tenant.name)" } }
+        var fields = (settings?.document.conflicts ?? [:]).keys.map { "the shared setting \($0)" }
+        fields += contested.flatMap { tenant in (tenant.overrides?.conflicts ?? [:]).keys.map { "\($0) of the tenant \(tenant.name)" } }
         fields += contestedPatterns.map { "the rule for \($0)" }
         contests = Dictionary(fields.map { ($0, contests[$0] ?? StateFolder.now) }) { first, _ in first }
 

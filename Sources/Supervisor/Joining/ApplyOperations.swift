@@ -109,7 +109,7 @@ struct ApplyOperations: OperationSource {
         plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
         let dropped = DroppedEntries.phrases(from: editor.running, to: config)
         if !dropped.isEmpty { plan.answer.dropped = dropped }
-        let formerLists = patch["endpoints"] == nil ? [] : records.rivalRules + [before.values.rules]
+        let formerLists = patch["endpoints"] == nil ? [] : records.conflictingRules + [before.values.rules]
         plan.answer.unguarded = Set(formerLists.flatMap { LostGuards.patterns(from: $0, to: values.rules) }).sorted()
         plan.answer.unguarded += LostGuards.others(from: editor.running, to: config)
         if let confirmed = request.confirmed, confirmed != plan.answer.unguarded { throw Self.overtaken }
@@ -176,7 +176,7 @@ struct ApplyOperations: OperationSource {
         // A write that has arrived during the reload would count as seen, and its guards would go in silence.
         let before = plan.before.document
         let now = shared.recorded?.document ?? before
-        guard plan.patch.keys.allSatisfy({ now.fields[$0] == before.fields[$0] && now.rivals[$0] == before.rivals[$0] }) else {
+        guard plan.patch.keys.allSatisfy({ now.fields[$0] == before.fields[$0] && now.conflicts[$0] == before.conflicts[$0] }) else {
             return undo(Self.overtaken.message)
         }
         do throws(ConfigError) {

@@ -34,7 +34,7 @@ struct SettingsRecords {
     }
 
     /// The lists of rules that were written at several nodes at once.
-    var rivalRules: [[EndpointRule]] { (document.rivals["endpoints"] ?? []).map { $0.allStrings.map(GuardList.entry) } }
+    var conflictingRules: [[EndpointRule]] { (document.conflicts["endpoints"] ?? []).map { $0.allStrings.map(GuardList.entry) } }
 
     func changes(for patch: FieldRecords.Fields) throws(ConfigError) -> [RecordChange] {
         let fields = document.fields.merging(patch) { $1 }.filter { $0.value != .null }

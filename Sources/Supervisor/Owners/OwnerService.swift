@@ -198,8 +198,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         // The suspension of any user of this name suspends the name.
         var resumption = UserChange()
         resumption.isSuspended = false
-        for rival in table.index.users(named: name).dropFirst() where change.isSuspended == false {
-            changes += try resumption.records(for: rival)
+        for competitor in table.index.users(named: name).dropFirst() where change.isSuspended == false {
+            changes += try resumption.records(for: competitor)
         }
         // A full disk must not refuse a suspension.
         let isUrgent = change.isSuspended == true && parts.records.refusal == nil
@@ -279,8 +279,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
             let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { claimKeeper.store.index[$0]?.endpoint.text }
             let claimant = claims.first { OwnerName.firstWord(of: $0) != user.name }
             let isKept = table.names.isKept(name, for: table.absent(), against: user.name)
-            let rival = (isKept ? absentNames : table.names).rival(of: user.name, for: name)
-            guard let owner = rival ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" }) else { continue }
+            let competitor = (isKept ? absentNames : table.names).competitor(of: user.name, for: name)
+            guard let owner = competitor ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" }) else { continue }
             let advice = (isKept ? absentNames : table.names).advice(to: user.name, refused: name)
             throw Refusal(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); \(advice)")
         }

@@ -118,8 +118,8 @@ final class OwnerTable: NodeFeature {
         unswept.formUnion(changes.users.filter(index.mayHaveLeftovers))
         if !unswept.isEmpty, !sweeper.isScheduled { sweeper.schedule(after: .zero) }
         let granted = changes.users.compactMap { index.users[$0] }.flatMap { Owner.exactNames(in: $0.scope) }
-        let rivals = Set(granted.flatMap(names.grantees).compactMap(\.user))
-        for id in Array(conflicts.keys) + rivals.flatMap({ index.users(named: $0) }).map(\.id) { noteConflict(of: id) }
+        let competitors = Set(granted.flatMap(names.grantees).compactMap(\.user))
+        for id in Array(conflicts.keys) + competitors.flatMap({ index.users(named: $0) }).map(\.id) { noteConflict(of: id) }
         usersChanged(changes.users)
     }
 

@@ -32,7 +32,7 @@ final class AbsentTenants: NodeFeature {
     /// Those that the last look found. Records arrive in any order, so only a second look closes a tenant.
     private var suspects: Set<String> = []
     private lazy var comparer = CallbackTimer(parts.loop) { [unowned self] in compare() }
-    private lazy var judge = CallbackTimer(parts.loop) { [unowned self] in closeRivals() }
+    private lazy var judge = CallbackTimer(parts.loop) { [unowned self] in closeCompetitors() }
 
     private static let lookInterval = Duration.milliseconds(250)
     /// How long a change may take to reach the files of all nodes before it is a problem.
@@ -153,14 +153,14 @@ final class AbsentTenants: NodeFeature {
         if !peers.isEmpty || !closed.isEmpty, !judge.isScheduled { judge.schedule(after: Self.lookInterval) }
     }
 
-    private func closeRivals() {
+    private func closeCompetitors() {
         let users = table.names.with(tenants: OwnerIndex())
         let claims = claims()
-        let found = peers.flatMap { $0.rivals(of: config.upstream.tenants, users, claims: claims, in: records.map) }
-        let rivals = Dictionary(found) { first, _ in first }
-        let confirmed = rivals.filter { suspects.contains($0.key) }
-        suspects = Set(rivals.keys)
-        if confirmed.count < rivals.count { judgeSoon() }
+        let found = peers.flatMap { $0.competitors(of: config.upstream.tenants, users, claims: claims, in: records.map) }
+        let competitors = Dictionary(found) { first, _ in first }
+        let confirmed = competitors.filter { suspects.contains($0.key) }
+        suspects = Set(competitors.keys)
+        if confirmed.count < competitors.count { judgeSoon() }
         if exchange(&closed, with: confirmed) != confirmed { closedChanged() }
     }
 

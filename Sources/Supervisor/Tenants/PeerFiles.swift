@@ -49,7 +49,7 @@ struct PeerFiles {
     }
 
     /// The tenants in effect here whose visitors would meet another owner there, with the reason. `users` has no tenants.
-    func rivals(of tenants: [TenantConfig], _ users: OwnerMap, claims: [Claim], in map: RecordMap) -> [String: String] {
+    func competitors(of tenants: [TenantConfig], _ users: OwnerMap, claims: [Claim], in map: RecordMap) -> [String: String] {
         // That node may have granted a claim before it knew of our file.
         let known = Set(tenants.map(\.id)).subtracting(missing).union(different.keys)
         let claimed = users.adding(missing.isEmpty ? [] : claims.filter { $0.tenant.isEmpty || known.contains($0.tenant) })
@@ -59,11 +59,11 @@ struct PeerFiles {
         for tenant in tenants {
             if hasOther(than: tenant, in: map) {
                 reasons[tenant.id] = "a file at node \(node) gives its name to a tenant with other keys"
-            } else if tenant.source == .record || missing.contains(tenant.id), let rival = hosts.rival(ofHostsOf: Owner(tenant)) {
+            } else if tenant.source == .record || missing.contains(tenant.id), let competitor = hosts.competitor(ofHostsOf: Owner(tenant)) {
                 // A tenant with a file at both nodes is giving the host up, and must not lose its others meanwhile.
-                reasons[tenant.id] = "a file at node \(node) gives one of its hosts to \(rival.phrase)"
-            } else if missing.contains(tenant.id), let rival = claimed.rival(ofHostsOf: Owner(tenant)) {
-                reasons[tenant.id] = "node \(node) lacks its file, and \(rival.phrase) has claimed one of its hosts"
+                reasons[tenant.id] = "a file at node \(node) gives one of its hosts to \(competitor.phrase)"
+            } else if missing.contains(tenant.id), let competitor = claimed.competitor(ofHostsOf: Owner(tenant)) {
+                reasons[tenant.id] = "node \(node) lacks its file, and \(competitor.phrase) has claimed one of its hosts"
             }
         }
         return reasons

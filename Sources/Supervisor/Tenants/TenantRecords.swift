@@ -67,11 +67,11 @@ struct StoredTenant {
     var ending: [RecordChange] { [.end(key, note: Array(name.utf8)), .delete(suspensionKey)] + (overrides?.removal ?? []) }
 
     /// The lists of rules that several nodes gave it at once.
-    var rivalRules: [GuardList] {
-        (overrides?.rivals["endpoints"] ?? []).filter { $0 != .null }.map { list in
-            var rival = self
-            rival.fields["endpoints"] = list
-            return GuardList((try? rival.config().endpoints) ?? [.closed], from: .concurrent, tenant: name)
+    var conflictingRules: [GuardList] {
+        (overrides?.conflicts["endpoints"] ?? []).filter { $0 != .null }.map { list in
+            var variant = self
+            variant.fields["endpoints"] = list
+            return GuardList((try? variant.config().endpoints) ?? [.closed], from: .concurrent, tenant: name)
         }
     }
 
@@ -164,7 +164,7 @@ struct TenantRecords {
             tenant.overrides = document
             tenant.fields = document.fields
             if tenant.fields != base { untidy.insert(id) }
-            if !document.rivals.isEmpty { contested.insert(id) }
+            if !document.conflicts.isEmpty { contested.insert(id) }
         }
         order.insert((tenant.created, id), at: order.lastIndex { $0 < (tenant.created, id) }.map { $0 + 1 } ?? 0)
         entries[id] = (tenant, Result { () throws(Refusal) in try tenant.config() })

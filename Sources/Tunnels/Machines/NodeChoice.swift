@@ -117,8 +117,8 @@ struct NodeChoice {
             let address = demotion.address
             guard addresses.contains(address), address != plan.favourite else { continue }
             // An address of the other family is often the same server, over a path that may never work.
-            let hasRival = plan.steps.contains { $0.address.isIPv4 == address.isIPv4 }
-            let waitsLong = hasRival || demotion.fault == .failed
+            let hasAlternative = plan.steps.contains { $0.address.isIPv4 == address.isIPv4 }
+            let waitsLong = hasAlternative || demotion.fault == .failed
             plan.add([address], after: waitsLong ? Self.headStart : DialMachine.stagger)
         }
     }

@@ -32,9 +32,9 @@ struct AgentFacts {
     }
 
     /// The kind of connected agents that can't share the endpoint with this one. Routing can't tell a lane from a TCP client.
-    func rival(of kind: EndpointKind, at endpoint: ExactName) -> EndpointKind? {
-        let rivals: [EndpointKind] = kind == .udp ? [.tcp, .tls] : [.udp]
-        return rivals.first { isCurrent(.kind(endpoint, $0)) }
+    func competitor(of kind: EndpointKind, at endpoint: ExactName) -> EndpointKind? {
+        let competitors: [EndpointKind] = kind == .udp ? [.tcp, .tls] : [.udp]
+        return competitors.first { isCurrent(.kind(endpoint, $0)) }
     }
 
     /// An agent of any kind has come or gone. That matters if the endpoint has TLS agents.

@@ -309,9 +309,9 @@ final class ClaimKeeper: NodeFeature, OperationSource {
                     dropped.append(oldest)
                     continue
                 }
-                var rivals = error.reason == .noFreePort ? index.records.values.filter(\.name.isPort) : []
-                if error.reason == .taken, let claim = error.name.flatMap({ index[$0] }) { rivals = [claim] }
-                guard let own = rivals.filter(mayTakeOver).map(\.name).min() else { return .failure(error) }
+                var competitors = error.reason == .noFreePort ? index.records.values.filter(\.name.isPort) : []
+                if error.reason == .taken, let claim = error.name.flatMap({ index[$0] }) { competitors = [claim] }
+                guard let own = competitors.filter(mayTakeOver).map(\.name).min() else { return .failure(error) }
                 _ = index.release(own, now: now)
             }
         }
@@ -343,8 +343,8 @@ final class ClaimKeeper: NodeFeature, OperationSource {
             flushSoon()
             return true
         }
-        if let wanted = line.offer.offer.kind, let rival = facts.rival(of: wanted, at: ExactName(endpoint)) {
-            let reason = "a \(rival.rawValue) agent serves it; give each protocol its own name"
+        if let wanted = line.offer.offer.kind, let competitor = facts.competitor(of: wanted, at: ExactName(endpoint)) {
+            let reason = "a \(competitor.rawValue) agent serves it; give each protocol its own name"
             // The conflict ends when that agent leaves. After a 409, an agent would wait for its longest backoff.
             return decline(.refused(status: 503, message: "\(ClaimRefusal.prefix)the endpoint for \(wanted.rawValue): \(reason)"))
         }

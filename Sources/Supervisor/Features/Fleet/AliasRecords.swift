@@ -34,10 +34,11 @@ final class AliasRecords {
 
     func set(_ alias: String, of device: String, done: @escaping (WriteOutcome) -> Void) throws(Refusal) {
         let tenant = NameSearch.tenant(device)
-        if let rival = index.rival(of: Self.name(alias, in: tenant), for: device) {
-            let taken = NameSearch.ownName(rival.alias)
+        if let competitor = index.competitor(of: Self.name(alias, in: tenant), for: device) {
+            let taken = NameSearch.ownName(competitor.alias)
             let reason = taken == alias ? "" : ", and no alias may start with another one and a hyphen"
-            throw Refusal(.conflict, field: "alias", "\(rival.device) is called \(taken)\(reason); choose another, or rename that device")
+            throw Refusal(
+                .conflict, field: "alias", "\(competitor.device) is called \(taken)\(reason); choose another, or rename that device")
         }
         guard index.aliases[device] != nil || index.aliases.count < Self.countMax else {
             throw Refusal(.conflict, "\(Self.countMax) devices have an alias; remove some with piko fleet name --remove")

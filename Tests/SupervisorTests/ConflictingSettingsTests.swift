@@ -17,7 +17,7 @@ private func expectMerging(_ lists: [[String: [String]]], gives expected: [Strin
     #expect(StrictestValue.of(try lists.map { try field($0).value }, at: path) == value)
 }
 
-struct RivalSettingsTests {
+struct ConflictingSettingsTests {
     @Test(arguments: ["fleet.key", "fleet.key_file", "login.keys", "login.key_files", "proxy.auth.extra_hmac_secret_key_files"])
     func aRemovedSecretStaysRemoved(key: String) throws {
         try expectMerging([[key: ["kept", "leaked", "new"]], [key: ["kept"]]], gives: [key: ["kept"]])

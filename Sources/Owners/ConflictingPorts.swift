@@ -4,7 +4,7 @@ import PikoJSON
 import PikoServerSettings
 
 /// Each list is the JSON of a `SettingsBundle`, with keys such as "proxy.ports.0.bind_addr".
-enum RivalPorts {
+enum ConflictingPorts {
     static let path = "proxy.ports"
 
     private struct Port {
@@ -24,9 +24,9 @@ enum RivalPorts {
     static func guarding(_ winner: JSONValue, like lists: [JSONValue]) -> JSONValue {
         var texts = texts(of: winner)
         if texts.isEmpty { return winner }
-        let rivals = lists.filter { $0 != winner }.flatMap(ports)
+        let conflicts = lists.filter { $0 != winner }.flatMap(ports)
         for port in ports(of: winner) {
-            let same = [port] + rivals.filter(port.overlaps)
+            let same = [port] + conflicts.filter(port.overlaps)
             for key in ["access.allow", "access.deny"] {
                 let blocks = StrictestValue.of(same.map { JSONValue(strings: $0[key]) }, at: key).allStrings
                 if !blocks.isEmpty { texts[port.prefix + key] = blocks }
