@@ -6,7 +6,7 @@ import PikoMemory
 /// One session of a listener.
 public struct ListenerSession: Equatable, Sendable {
     /// The end of a session whose listener may come back.
-    public struct Departure: Equatable, Sendable {
+    public struct Disconnect: Equatable, Sendable {
         public let time: Instant
         /// The listener's clients wait until then.
         public let deadline: Instant
@@ -27,13 +27,13 @@ public struct ListenerSession: Equatable, Sendable {
     public let listener: UInt32
     /// Nil for this node.
     public let node: String?
-    public var departure: Departure?
+    public var disconnect: Disconnect?
 
-    public init(agent: UInt64, listener: UInt32, node: String?, departure: Departure? = nil) {
+    public init(agent: UInt64, listener: UInt32, node: String?, disconnect: Disconnect? = nil) {
         self.agent = agent
         self.listener = listener
         self.node = node
-        self.departure = departure
+        self.disconnect = disconnect
     }
 
     public func hasSameListener(as other: ListenerSession) -> Bool {
@@ -42,7 +42,7 @@ public struct ListenerSession: Equatable, Sendable {
 
     /// `AGENT LISTENER DEPARTURE DEADLINE NODE`. Both times are 0 while the session is open.
     fileprivate var line: String {
-        "\(agent) \(listener) \(departure?.time.nanoseconds ?? 0) \(departure?.deadline.nanoseconds ?? 0) \(node ?? "")"
+        "\(agent) \(listener) \(disconnect?.time.nanoseconds ?? 0) \(disconnect?.deadline.nanoseconds ?? 0) \(node ?? "")"
     }
 
     fileprivate init?(line: String) {
@@ -51,8 +51,8 @@ public struct ListenerSession: Equatable, Sendable {
             let deadline = UInt64(words[3])
         else { return nil }
         let node = words.dropFirst(4).joined(separator: " ")
-        let departure = Departure(at: Instant(nanoseconds: time), deadline: Instant(nanoseconds: deadline))
-        self.init(agent: agent, listener: listener, node: node.isEmpty ? nil : node, departure: deadline == 0 ? nil : departure)
+        let disconnect = Disconnect(at: Instant(nanoseconds: time), deadline: Instant(nanoseconds: deadline))
+        self.init(agent: agent, listener: listener, node: node.isEmpty ? nil : node, disconnect: deadline == 0 ? nil : disconnect)
     }
 }
 

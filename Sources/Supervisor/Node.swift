@@ -37,7 +37,7 @@ final class Node {
     // Each part depends only on the parts above it.
     private(set) lazy var pool = WorkerPool(parts, memory, counters: counters, registry: registry, owner: self)
     private lazy var inquiries = Inquiries(loop)
-    private lazy var departures = DepartureWait(lifecycle)
+    private lazy var departures = EvictionWait(lifecycle)
     private lazy var featureParts = NodeFeatureParts(parts, lifecycle: lifecycle, registry: registry)
     private(set) lazy var keySets = KeySets(loop, log: log) { [featureParts] in featureParts.helperProgram }
     private(set) lazy var readiness = Readiness(parts, processes: processes, cluster: currentCluster)

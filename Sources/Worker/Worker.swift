@@ -81,9 +81,9 @@ final class Worker {
         retirement = Retirement(
             loop, worker: setup.worker, telemetry: telemetry, tls: tls, siblings: siblings, succession: succession, entrances: entrances,
             tunnels: tunnels, data: data, connections: connections, links: nodes.links, admission: admission, supervisor: supervisor)
-        tunnels.departures.requestsWait = config.proxy.reconnectWait.usual > .zero
-        tunnels.departures.prospects = { [unowned self] in
-            Departures.Prospects(hasNewWorkers: !admission.isDraining && succession.next() != nil, hasOtherNode: nodes.hasActive)
+        tunnels.evictions.requestsWait = config.proxy.reconnectWait.usual > .zero
+        tunnels.evictions.prospects = { [unowned self] in
+            Evictions.Prospects(hasNewWorkers: !admission.isDraining && succession.next() != nil, hasOtherNode: nodes.hasActive)
         }
         drain = Drain(
             loop, admission: admission, routes: routes, nodes: nodes, entrances: entrances, tunnels: tunnels, connections: connections,
@@ -175,7 +175,7 @@ final class Worker {
         data.configure(config.upstream.direct)
         tunnels.limits = YamuxLimits(config)
         waitingRoom.configure(config.proxy)
-        tunnels.departures.requestsWait = config.proxy.reconnectWait.usual > .zero
+        tunnels.evictions.requestsWait = config.proxy.reconnectWait.usual > .zero
         // `infer_tenant` may have changed.
         routes.forgetSearches()
         ports.proxy.config = config.proxy
@@ -256,7 +256,7 @@ final class Worker {
     /// Whether new tunnels are wanted; when not, those that are there are asked to go elsewhere.
     func admitTunnels(_ admits: Bool) {
         admission.wantsTunnels = admits
-        if admits { tunnels.departures.withdraw(.drain) } else { tunnels.sendAllAway(for: .drain) }
+        if admits { tunnels.evictions.withdraw(.drain) } else { tunnels.sendAllAway(for: .drain) }
     }
 }
 

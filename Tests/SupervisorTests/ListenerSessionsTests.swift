@@ -9,7 +9,7 @@ import Testing
 
 @Suite struct ListenerSessionsTests {
     private static let start = Instant(nanoseconds: 1_000_000_000_000)
-    private let left = ListenerSession.Departure(at: start, deadline: start + .seconds(2))
+    private let left = ListenerSession.Disconnect(at: start, deadline: start + .seconds(2))
     private let first = ListenerSession(agent: 1, listener: 7, node: nil)
     private let second = ListenerSession(agent: 2, listener: 8, node: "node x")
 
@@ -26,18 +26,18 @@ import Testing
         #expect(list(table([second, first, second])) == ListenerList([first, second], isComplete: true))
     }
 
-    @Test func aDepartureLastsUntilItsDeadlineWhoeverStarts() {
+    @Test func aDisconnectLastsUntilItsDeadlineWhoeverStarts() {
         var sessions = table([first, second])
-        sessions.remove(first, of: "e", departure: left)
+        sessions.remove(first, of: "e", disconnect: left)
         sessions.add(ListenerSession(agent: 3, listener: 8, node: "y"), of: "e")
-        sessions.forgetDepartures(dueAt: Self.start + .seconds(1))
-        #expect(list(sessions)?.sessions.map(\.departure) == [nil, nil, left])
+        sessions.forgetDisconnects(dueAt: Self.start + .seconds(1))
+        #expect(list(sessions)?.sessions.map(\.disconnect) == [nil, nil, left])
 
         var restarted = sessions
         restarted.add(ListenerSession(agent: 4, listener: 9, node: nil), of: "e")
         #expect(list(restarted)?.sessions.map(\.agent) == [2, 3, 4, 1])
-        sessions.forgetDepartures(dueAt: left.deadline)
-        #expect(list(sessions) == nil && !sessions.hasDepartures)
+        sessions.forgetDisconnects(dueAt: left.deadline)
+        #expect(list(sessions) == nil && !sessions.hasDisconnects)
     }
 
     @Test(arguments: [false, true])
@@ -45,43 +45,43 @@ import Testing
         let earlier = ListenerSession(agent: 3, listener: first.listener, node: "y")
         let third = ListenerSession(agent: 4, listener: 9, node: nil)
         var sessions = table([first, second, earlier, third])
-        sessions.remove(earlier, of: "e", departure: left)
-        sessions.remove(third, of: "e", departure: left)
-        if hasEndedFirst { sessions.remove(first, of: "e", departure: left) }
+        sessions.remove(earlier, of: "e", disconnect: left)
+        sessions.remove(third, of: "e", disconnect: left)
+        if hasEndedFirst { sessions.remove(first, of: "e", disconnect: left) }
         #expect(sessions.own(first.agent, of: "e")?.listener == first.listener)
 
         sessions.removeStopped(first, of: "e")
-        sessions.remove(first, of: "e", departure: left)
+        sessions.remove(first, of: "e", disconnect: left)
         #expect(list(sessions)?.sessions.map(\.agent) == [second.agent, third.agent])
     }
 
-    @Test func departuresLeaveAListComplete() {
+    @Test func disconnectsLeaveAListComplete() {
         let many = (1...300).map { ListenerSession(agent: UInt64($0), listener: UInt32($0), node: nil) }
         var sessions = table(many)
-        for session in many.prefix(43) { sessions.remove(session, of: "e", departure: left) }
+        for session in many.prefix(43) { sessions.remove(session, of: "e", disconnect: left) }
         #expect(sessions.hasTooMany("e") && list(sessions)?.isComplete == false)
-        sessions.remove(many[43], of: "e", departure: left)
+        sessions.remove(many[43], of: "e", disconnect: left)
         #expect(!sessions.hasTooMany("e") && list(sessions)?.isComplete == true)
     }
 
     @Test func nobodyWaitsForAnOriginalAgent() {
         let original = ListenerSession(agent: 3, listener: 0, node: nil)
         var sessions = table([original])
-        sessions.remove(original, of: "e", departure: left)
+        sessions.remove(original, of: "e", disconnect: left)
         #expect(sessions.endpoints.isEmpty)
     }
 
-    @Test func listsAndDeparturesAreBounded() {
+    @Test func listsAndDisconnectsAreBounded() {
         let many = (1...300).map { ListenerSession(agent: UInt64($0), listener: UInt32($0), node: nil) }
         var sessions = table(many)
         #expect(list(sessions)?.sessions.count == 256 && list(sessions)?.isComplete == false)
-        for session in many { sessions.remove(session, of: "e", departure: left) }
+        for session in many { sessions.remove(session, of: "e", disconnect: left) }
         #expect(list(sessions)?.sessions.count == 256 && list(sessions)?.isComplete == true)
     }
 
     @Test func aListSurvivesItsMessage() {
         let list = ListenerList(
-            [first, second, ListenerSession(agent: .max, listener: .max, node: "y", departure: left)], isComplete: true)
+            [first, second, ListenerSession(agent: .max, listener: .max, node: "y", disconnect: left)], isComplete: true)
         var fields = ControlFields()
         #expect(ListenerList(fields) == nil)
         fields.set(.listeners, bytes: list.bytes + "\n1 2\nx 1 0 0".utf8)

@@ -7,10 +7,10 @@ import Testing
 @testable import PikoWorker
 
 private let start = Instant(nanoseconds: 1_000_000_000_000)
-private let left = ListenerSession.Departure(at: start, deadline: start + .seconds(2))
+private let left = ListenerSession.Disconnect(at: start, deadline: start + .seconds(2))
 
 private func session(_ number: UInt64, _ listener: UInt32, at node: String?, hasLeft: Bool = false) -> ListenerSession {
-    ListenerSession(agent: number << 32, listener: listener, node: node, departure: hasLeft ? left : nil)
+    ListenerSession(agent: number << 32, listener: listener, node: node, disconnect: hasLeft ? left : nil)
 }
 
 @Suite struct ListenerChoiceTests {

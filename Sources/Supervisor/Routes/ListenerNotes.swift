@@ -142,9 +142,9 @@ final class ListenerNotes: NodeFeature {
             change(endpoint) { $0.add(session, of: endpoint) }
             publish(session, of: endpoint, isPresent: true)
         }
-        let departure = isSticky ? departure(isInDrain: readiness.isLeaving) : nil
+        let disconnect = isSticky ? disconnect(isInDrain: readiness.isLeaving) : nil
         for session in known where !openAgents.contains(session.agent) {
-            change(endpoint) { $0.remove(session, of: endpoint, departure: departure) }
+            change(endpoint) { $0.remove(session, of: endpoint, disconnect: disconnect) }
             publish(session, of: endpoint, isPresent: false)
         }
         reviewSoon()
@@ -179,17 +179,17 @@ final class ListenerNotes: NodeFeature {
         let endpoint = note.endpoint.text
         let session = Self.session(of: note, at: node)
         if isPresent { return change(endpoint) { $0.add(session, of: endpoint) } }
-        let departure = departure(isInDrain: registry.routes.remote.node(node)?.status == .draining)
-        change(endpoint) { $0.remove(session, of: endpoint, departure: departure) }
+        let disconnect = disconnect(isInDrain: registry.routes.remote.node(node)?.status == .draining)
+        change(endpoint) { $0.remove(session, of: endpoint, disconnect: disconnect) }
         reviewSoon()
     }
 
     /// The clients of an unreachable node's listeners have had their wait.
     private func forget(_ node: String) {
-        let departure = registry.unreachableSince[node] == nil ? departure(isInDrain: true) : nil
+        let disconnect = registry.unreachableSince[node] == nil ? disconnect(isInDrain: true) : nil
         for endpoint in sessions.endpoints {
             for session in sessions.open(of: endpoint, at: node) {
-                change(endpoint) { $0.remove(session, of: endpoint, departure: departure) }
+                change(endpoint) { $0.remove(session, of: endpoint, disconnect: disconnect) }
             }
         }
         reviewSoon()
@@ -197,8 +197,8 @@ final class ListenerNotes: NodeFeature {
 
     // MARK: Changes
 
-    private func departure(isInDrain: Bool) -> ListenerSession.Departure {
-        ListenerSession.Departure(at: loop.now, deadline: loop.now + ListenerSession.waitTime(isAfterDrain: isInDrain))
+    private func disconnect(isInDrain: Bool) -> ListenerSession.Disconnect {
+        ListenerSession.Disconnect(at: loop.now, deadline: loop.now + ListenerSession.waitTime(isAfterDrain: isInDrain))
     }
 
     /// Workers have a list only while there are several listeners.
@@ -210,12 +210,12 @@ final class ListenerNotes: NodeFeature {
     }
 
     private func reviewSoon() {
-        let hasWork = sessions.hasDepartures || !unsettled.isEmpty || !stops.isEmpty
+        let hasWork = sessions.hasDisconnects || !unsettled.isEmpty || !stops.isEmpty
         if hasWork, !timer.isScheduled { timer.schedule(after: Self.reviewTime) }
     }
 
     private func review() {
-        sessions.forgetDepartures(dueAt: loop.now)
+        sessions.forgetDisconnects(dueAt: loop.now)
         let expired = stops.prefix { $0.expiry <= loop.now }.map(\.note)
         stops.removeFirst(expired.count)
         for note in expired { cluster()?.publish(.stopped(note), isPresent: false) }

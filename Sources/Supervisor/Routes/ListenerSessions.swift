@@ -6,14 +6,14 @@ import PikoControl
 /// Endpoint to sessions.
 struct ListenerSessions {
     private var sessions: [ExactName: [ListenerSession]] = [:]
-    private var withDepartures: Set<ExactName> = []
+    private var withDisconnects: Set<ExactName> = []
 
     var endpoints: [String] { sessions.keys.map(\.text) }
-    var hasDepartures: Bool { !withDepartures.isEmpty }
+    var hasDisconnects: Bool { !withDisconnects.isEmpty }
 
     /// The open sessions at a node. Nil stands for this node.
     func open(of endpoint: String, at node: String?) -> [ListenerSession] {
-        (sessions[endpoint] ?? []).filter { $0.node == node && $0.departure == nil }
+        (sessions[endpoint] ?? []).filter { $0.node == node && $0.disconnect == nil }
     }
 
     /// Whether clients have a choice. The sessions of one listener are alike.
@@ -24,7 +24,7 @@ struct ListenerSessions {
 
     /// Whether the endpoint has more open sessions than a list can hold.
     func hasTooMany(_ endpoint: String) -> Bool {
-        (sessions[endpoint] ?? []).count { $0.departure == nil } > ListenerList.sessionsMax
+        (sessions[endpoint] ?? []).count { $0.disconnect == nil } > ListenerList.sessionsMax
     }
 
     /// The session of this node with that number, even if it has just ended.
@@ -39,14 +39,14 @@ struct ListenerSessions {
         sessions[endpoint] = all
     }
 
-    /// Without a `departure`, nobody waits for the listener. One without a number could not be recognised anyway.
-    mutating func remove(_ session: ListenerSession, of endpoint: String, departure: ListenerSession.Departure?) {
+    /// Without a `disconnect`, nobody waits for the listener. One without a number could not be recognised anyway.
+    mutating func remove(_ session: ListenerSession, of endpoint: String, disconnect: ListenerSession.Disconnect?) {
         guard let index = sessions[endpoint]?.firstIndex(of: session), var all = sessions.removeValue(forKey: ExactName(endpoint))
         else { return }
-        let hasRoom = all.count(where: { $0.departure != nil }) < ListenerList.sessionsMax
-        if let departure, session.listener != 0, hasRoom {
-            all[index].departure = departure
-            withDepartures.insert(ExactName(endpoint))
+        let hasRoom = all.count(where: { $0.disconnect != nil }) < ListenerList.sessionsMax
+        if let disconnect, session.listener != 0, hasRoom {
+            all[index].disconnect = disconnect
+            withDisconnects.insert(ExactName(endpoint))
         } else {
             all.remove(at: index)
         }
@@ -57,15 +57,15 @@ struct ListenerSessions {
     mutating func removeStopped(_ session: ListenerSession, of endpoint: String) {
         guard var all = sessions.removeValue(forKey: ExactName(endpoint)) else { return }
         all.removeAll { $0.agent == session.agent && $0.node == session.node }
-        all.removeAll { $0.departure != nil && $0.listener == session.listener }
+        all.removeAll { $0.disconnect != nil && $0.listener == session.listener }
         if !all.isEmpty { sessions[endpoint] = all }
     }
 
-    mutating func forgetDepartures(dueAt now: Instant) {
-        for name in exchange(&withDepartures, with: []) {
-            let kept = (sessions[name] ?? []).filter { now < $0.departure?.deadline ?? .never }
+    mutating func forgetDisconnects(dueAt now: Instant) {
+        for name in exchange(&withDisconnects, with: []) {
+            let kept = (sessions[name] ?? []).filter { now < $0.disconnect?.deadline ?? .never }
             sessions[name] = kept.isEmpty ? nil : kept
-            if kept.contains(where: { $0.departure != nil }) { withDepartures.insert(name) }
+            if kept.contains(where: { $0.disconnect != nil }) { withDisconnects.insert(name) }
         }
     }
 
@@ -73,9 +73,9 @@ struct ListenerSessions {
     func list(of endpoint: String) -> ListenerList? {
         guard hasSeveralListeners(endpoint), let all = sessions[endpoint] else { return nil }
         let sorted = all.sorted { $0.agent < $1.agent }
-        let open = sorted.filter { $0.departure == nil }
-        // Departures get the room that is left, so that they never make a list incomplete.
-        let departed = sorted.filter { $0.departure != nil }.prefix(max(0, ListenerList.sessionsMax - open.count))
+        let open = sorted.filter { $0.disconnect == nil }
+        // Disconnects get the room that is left, so that they never make a list incomplete.
+        let departed = sorted.filter { $0.disconnect != nil }.prefix(max(0, ListenerList.sessionsMax - open.count))
         return ListenerList(open + departed, isComplete: true)
     }
 }

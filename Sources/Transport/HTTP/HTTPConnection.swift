@@ -119,7 +119,7 @@ open class HTTPConnection: ChannelDelegate {
     final var keepsAlive = true
     final var inputEnded = false
     /// Once the client has ended its side: whether it has left.
-    final var departure: DepartureWatch?
+    final var departure: HalfCloseWatch?
     final var isReadPaused = false
     /// How fast its bytes may go; nil: without a limit. To be set while a request is routed.
     public final var pace: (any TransferPace)?

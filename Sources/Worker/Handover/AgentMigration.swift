@@ -1,5 +1,5 @@
 // A TLS session can't move to another process, so a retiring worker makes its agents reconnect, a few at a time. Our agents open the new
-// tunnel before they leave the old one. Original agents are reset (`Departures`), and their requests wait for them.
+// tunnel before they leave the old one. Original agents are reset (`Evictions`), and their requests wait for them.
 
 import PikoBase
 import PikoReactor
@@ -19,7 +19,7 @@ final class AgentMigration {
     /// When all agents should have been asked.
     private var deadline = Instant.never
 
-    private static let step = Departures.step
+    private static let step = Evictions.step
     /// Agents back off from a server that sends them away sooner after they have connected.
     private static let delay = Duration.seconds(1)
     /// How long a tunnel may serve outside its quotas.
@@ -62,12 +62,12 @@ final class AgentMigration {
 
     private func askNext() {
         let stepsLeft = deadline == .never ? Int.max : deadline <= loop.now ? 1 : 1 + Int((deadline - loop.now) / Self.step)
-        for _ in 0..<max(Departures.agentsPerStep, waiting.count / stepsLeft) {
+        for _ in 0..<max(Evictions.agentsPerStep, waiting.count / stepsLeft) {
             guard let (tunnel, due) = waiting.first, due <= loop.now else { return }
             waiting.removeFirst()
             guard isServing(tunnel) else { continue }
             if tunnel.origin.isOurs, !tunnel.quotas.isEmpty { released.append((tunnel, tunnel.quotas, loop.now + Self.releaseTime)) }
-            if tunnel.origin.isOurs { tunnel.askToReconnect() } else { tunnels.departures.add(tunnel, for: .newWorkers) }
+            if tunnel.origin.isOurs { tunnel.askToReconnect() } else { tunnels.evictions.add(tunnel, for: .newWorkers) }
         }
     }
 }

@@ -57,7 +57,7 @@ final class Drain {
     func sendAgentsAway() {
         admission.wantsTunnels = false
         tunnels.sendAllAway(for: .shutdown)
-        tunnels.departures.whenSettled { [supervisor] in supervisor.send(.drained, fields: .shuttingDown) }
+        tunnels.evictions.whenSettled { [supervisor] in supervisor.send(.drained, fields: .shuttingDown) }
     }
 
     func begin(within time: Duration) {

@@ -51,7 +51,7 @@ struct ListenerChoice {
     }
 
     /// Whether a session has just left this node.
-    var hasFreshDeparture: Bool { list.sessions.contains { $0.node == nil && $0.departure.map(isFresh) == true } }
+    var hasFreshDisconnect: Bool { list.sessions.contains { $0.node == nil && $0.disconnect.map(isFresh) == true } }
 
     func choose(_ stateOfOpen: (ListenerSession) -> SessionState) -> Outcome {
         var best: (session: ListenerSession, state: SessionState, rank: Rank)?
@@ -74,16 +74,16 @@ struct ListenerChoice {
 
     private func state(of session: ListenerSession, _ stateOfOpen: (ListenerSession) -> SessionState) -> SessionState {
         if isForwarded, session.node != nil { return .failed }
-        guard let departure = session.departure else {
+        guard let disconnect = session.disconnect else {
             let state = stateOfOpen(session)
             return state == .missing && !mayWait ? .failed : state
         }
-        let isAwaited = isForwarded ? isFresh(departure) : now < departure.deadline
+        let isAwaited = isForwarded ? isFresh(disconnect) : now < disconnect.deadline
         return isAwaited && mayWait ? .missing : .failed
     }
 
-    private func isFresh(_ departure: ListenerSession.Departure) -> Bool {
-        now < min(departure.deadline, departure.time + Self.declineTime)
+    private func isFresh(_ disconnect: ListenerSession.Disconnect) -> Bool {
+        now < min(disconnect.deadline, disconnect.time + Self.declineTime)
     }
 
     private static func preference(_ state: SessionState) -> Int {

@@ -92,7 +92,7 @@ struct StickyRouting {
         guard origin.isRelayed else { return isLocal && needs.affinity == .none && !endpoint.tunnels.isEmpty }
         if route.machine.relaying == .last { return true }
         // The session may have gone to another worker while the request was on its way.
-        return !endpoint.tunnels.isEmpty && !port.data.handover.isRetiring && !choice(list, route).hasFreshDeparture
+        return !endpoint.tunnels.isEmpty && !port.data.handover.isRetiring && !choice(list, route).hasFreshDisconnect
     }
 
     /// Nil if the best session is at this node. `skipsThisNode`: none of this node's agents can take the request.
@@ -109,7 +109,7 @@ struct StickyRouting {
             route.sticky.session = session
             return session.node == nil ? nil : .otherNode
         case .wait(let session):
-            let deadline = session.departure?.deadline ?? beginWait(for: session)
+            let deadline = session.disconnect?.deadline ?? beginWait(for: session)
             if !choice.isForwarded {
                 route.sticky.waitDeadline = min(route.sticky.waitDeadline, now + ListenerSession.waitTime(isAfterDrain: true))
                 return .reconnecting(until: min(deadline, route.sticky.waitDeadline))
@@ -125,14 +125,14 @@ struct StickyRouting {
         -> PeerNode?
     {
         if affinity.weight(of: session.agent, listener: session.listener) > 0 { return session.node.flatMap(nodes.node) }
-        let open = (endpoint.listeners.list?.sessions ?? []).filter { $0.departure == nil }
+        let open = (endpoint.listeners.list?.sessions ?? []).filter { $0.disconnect == nil }
         return nodes.choose(open.compactMap(\.node).map { RemoteEntry(node: $0, listeners: 1) }, avoiding: tried)
     }
 
     /// Silence is not gossiped, so the node that sent the request must be told to try another replica.
     private func sendsBack(_ session: ListenerSession, _ list: ListenerList) -> Bool {
         guard session.node == nil, state(ofLocal: session) == .silent else { return false }
-        return list.sessions.contains { $0.node != nil && $0.departure == nil }
+        return list.sessions.contains { $0.node != nil && $0.disconnect == nil }
     }
 
     private func state(ofLocal session: ListenerSession) -> SessionState {

@@ -354,7 +354,7 @@ final class Tunnel: MuxSessionDelegate {
         table.telemetry.log.info(.upstream, "a tunnel is running out of stream IDs; replacing it") {
             $0.field("endpoint-id", endpoint.name)
         }
-        if origin.isOurs { askToReconnect() } else { table.departures.add(self, for: .streamIDs) }
+        if origin.isOurs { askToReconnect() } else { table.evictions.add(self, for: .streamIDs) }
     }
 
     /// Our agents keep their open streams. An original agent reconnects only after its session broke.

@@ -65,7 +65,7 @@ final class TunnelTable {
     private(set) var bridgeCount = 0
     /// Bridges to sessions in other workers, of streams that are used here.
     let bridgesOut = BridgeCount()
-    private(set) lazy var departures = Departures(loop)
+    private(set) lazy var evictions = Evictions(loop)
     private(set) lazy var stranded = StrandedAgents(loop, supervisor: supervisor, routes: routes, siblings: siblings, telemetry: telemetry)
     /// The listeners that rebalancing has just sent away. After a go-away, an agent returns to the same address, as a live upgrade
     /// needs. One refusal makes it try another. Behind a load balancer, it may never return.
@@ -172,14 +172,14 @@ final class TunnelTable {
                 tunnels[id] = arrived.tunnel
                 freePlace(arrived.tunnel)
                 arrived.tunnel.session?.goAway()
-                if !arrived.tunnel.origin.isOurs { departures.add(arrived.tunnel, for: .refusal) }
+                if !arrived.tunnel.origin.isOurs { evictions.add(arrived.tunnel, for: .refusal) }
             }
             siblings.tell(arrived.sibling, .sessionTaken(handover: arrived.handover, isTaken: refusal == nil))
             return
         }
         if refusal != nil, let reclaiming = tunnels[id] {
             wentAway(reclaiming)
-            return departures.add(reclaiming, for: .refusal)
+            return evictions.add(reclaiming, for: .refusal)
         }
         guard let connection = registering.removeValue(forKey: id) else { return }
         guard let refusal else {
@@ -376,7 +376,7 @@ final class TunnelTable {
         countTime(of: tunnel)
         tunnel.countedUntil = nil
         left(tunnel)
-        departures.remove(tunnel)
+        evictions.remove(tunnel)
         if let agent = tunnel.agent { absent[agent] = nil }
         tunnels[tunnel.id] = nil
         telemetry.connectionClosed(.upstream)
@@ -411,15 +411,15 @@ final class TunnelTable {
         return true
     }
 
-    func sendAllAway(for reason: Departures.Reason) {
+    func sendAllAway(for reason: Evictions.Reason) {
         if reason == .drain { stranded.drainBegan() }
         for tunnel in Array(tunnels.values) { sendAway(tunnel, for: reason) }
     }
 
     /// `delay` applies to an agent that ignores the request.
-    private func sendAway(_ tunnel: Tunnel, for reason: Departures.Reason, after delay: Duration = .zero) {
+    private func sendAway(_ tunnel: Tunnel, for reason: Evictions.Reason, after delay: Duration = .zero) {
         tunnel.session?.askToLeave()
-        if !tunnel.origin.isOurs { departures.add(tunnel, for: reason, after: delay) }
+        if !tunnel.origin.isOurs { evictions.add(tunnel, for: reason, after: delay) }
     }
 
     /// Ends all sessions.

@@ -6,7 +6,7 @@ import PikoReactor
 import PikoTransport
 
 /// The tunnels whose sessions end as soon as nothing runs on them.
-final class Departures {
+final class Evictions {
     enum Reason {
         case newWorkers, drain, shutdown, rebalance
         /// The supervisor has refused the tunnel, so it gets no requests any more.

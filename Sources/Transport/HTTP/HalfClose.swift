@@ -7,7 +7,7 @@
 public import PikoBase
 
 /// The case of one client that has ended its side.
-public struct Departure: Sendable {
+public struct HalfClose: Sendable {
     /// How long the client may acknowledge nothing new.
     public static let timeout = Duration.seconds(1)
     /// How often the counters are read meanwhile.

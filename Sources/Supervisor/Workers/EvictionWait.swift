@@ -5,7 +5,7 @@ import PikoControl
 import PikoFeatureSeam
 
 /// The workers that still have such agents.
-final class DepartureWait {
+final class EvictionWait {
     private let lifecycle: Lifecycle
     private var workers: Set<UInt32> = []
 
