@@ -13,8 +13,8 @@ public struct Inheritance {
     public init(_ index: UserIndex, _ named: OperatorEndpoints) {
         self.index = index
         words = named.exemptions
-        prefixes = named.prefixGifts
-        for case (.user(let word), let use) in named.gifts { words[word] = use }
+        prefixes = named.prefixReferences
+        for case (.user(let word), let use) in named.references { words[word] = use }
         for user in index.usersWithReach.compactMap({ index.users[$0] }) {
             for item in user.reach {
                 let use = "the user \(user.name) has reach to \"\(item)\""
@@ -27,18 +27,19 @@ public struct Inheritance {
     /// What a new user of this name would get from another owner, or nil.
     public func ofUser(_ name: String) -> String? {
         if index.mayHaveFleet(name) { return "a fleet has it until you revoke its enrolment token permanently" }
-        if hasHadOwner(name) { return gift(for: name) }
+        if hasHadOwner(name) { return reference(for: name) }
         return coveringPrefixes(of: name).first(where: hasHadOwner).flatMap { prefixes[$0] }
     }
 
     /// The words under which no new fleet may start. One that ends with "*" is a prefix. A fleet may follow a fleet, since both are the
     /// operator's.
     public var closedToFleets: Set<String> {
-        let former = prefixes.isEmpty ? words.keys.filter { index.endings[$0] != nil } : index.endings.keys.filter { gift(for: $0) != nil }
+        let former =
+            prefixes.isEmpty ? words.keys.filter { index.endings[$0] != nil } : index.endings.keys.filter { reference(for: $0) != nil }
         return Set(former + prefixes.keys.filter(hasHadUser).map { $0 + "*" })
     }
 
-    private func gift(for name: String) -> String? { words[name] ?? coveringPrefixes(of: name).first.flatMap { prefixes[$0] } }
+    private func reference(for name: String) -> String? { words[name] ?? coveringPrefixes(of: name).first.flatMap { prefixes[$0] } }
 
     private func coveringPrefixes(of name: String) -> [String] { name.indices.map { String(name[...$0]) }.filter { prefixes[$0] != nil } }
 

@@ -69,7 +69,7 @@ final class Node {
     private lazy var fleet = FleetFeature(
         parts, lifecycle: lifecycle, registry: registry, table: ownerTable, counters: counters, tokens: tokens,
         cluster: currentCluster)
-    private lazy var ledger = GiftLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, shared: sharedSettings)
+    private lazy var ledger = ReferenceLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, shared: sharedSettings)
     private lazy var formers = FormerTenants(
         parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
         usedEnrolments: fleet.enrolments)

@@ -100,7 +100,7 @@ public struct InviteTerms: Equatable, Sendable {
         certificateFile = absolute(LocalCertificate(of: config)?.file ?? "")
         // The command reads at most 64 KiB.
         let used = OperatorEndpoints(config)
-        let words = Set(used.gifts.keys.compactMap(\.user) + used.guards.keys).filter { !$0.isEmpty }
+        let words = Set(used.references.keys.compactMap(\.user) + used.guards.keys).filter { !$0.isEmpty }
         let names = Set(used.authServices.keys).union(words.sorted().prefix(1_024)).filter { $0.utf8.count <= 32 }
         reservedNames = names.sorted().joined(separator: " ")
     }

@@ -5,11 +5,11 @@ import PikoConfig
 /// The endpoints of routes, ports and rules, by their owners.
 public struct OperatorEndpoints: Sendable {
     /// For each user or tenant, one setting that would give it visitors or secrets.
-    public private(set) var gifts: [OwnerName: String] = [:]
+    public private(set) var references: [OwnerName: String] = [:]
     /// For each of them, the texts of all such settings.
-    public private(set) var giftTexts: [OwnerName: [String]] = [:]
+    public private(set) var referenceTexts: [OwnerName: [String]] = [:]
     /// The starts of patterns such as "ada*" that set headers or spare a guard. They cover longer names too.
-    public private(set) var prefixGifts: [String: String] = [:]
+    public private(set) var prefixReferences: [String: String] = [:]
     /// For each word, one rule that spares it a guard. Only its first owner may get that.
     public private(set) var exemptions: [String: String] = [:]
     /// For each word, one rule that only restricts it.
@@ -20,8 +20,8 @@ public struct OperatorEndpoints: Sendable {
     public init(_ config: ServerConfig) {
         func add(_ endpoint: String, _ use: String, _ texts: [String]) {
             let owner = Self.recipient(of: endpoint)
-            gifts[owner] = use
-            giftTexts[owner, default: []] += texts
+            references[owner] = use
+            referenceTexts[owner, default: []] += texts
         }
         for route in config.proxy.routes { add(route.endpointID, "proxy.routes leads to \"\(route.endpointID)\"", [route.host]) }
         for port in config.proxy.ports {
@@ -34,7 +34,7 @@ public struct OperatorEndpoints: Sendable {
             guard stem.contains("/") == rule.match.contains("/") else { continue }
             if rule.givesValues {
                 add(stem, use + " that sets headers", rule.requestHeaders.set + rule.responseHeaders.set)
-                if let prefix = OwnerName.openPrefix(of: rule.match) { prefixGifts[prefix] = use + " that sets headers" }
+                if let prefix = OwnerName.openPrefix(of: rule.match) { prefixReferences[prefix] = use + " that sets headers" }
             }
             if rule.isGuard || !rule.requestHeaders.isEmpty, let word = OwnerName.firstWord(of: stem) { guards[word] = use }
         }
@@ -44,11 +44,11 @@ public struct OperatorEndpoints: Sendable {
             guard stem.contains("/") == rule.match.contains("/") else { continue }
             if let word = OwnerName.firstWord(of: stem) {
                 exemptions[word] = use
-                giftTexts[.user(word), default: []].append(rule.match)
+                referenceTexts[.user(word), default: []].append(rule.match)
             } else {
                 add(stem, use, [rule.match])
             }
-            if let prefix = OwnerName.openPrefix(of: rule.match) { prefixGifts[prefix] = use }
+            if let prefix = OwnerName.openPrefix(of: rule.match) { prefixReferences[prefix] = use }
         }
         for service in Set(config.rules.endpoints.filter(\.hasForwardAuth).map(\.forwardAuth.endpointID)).sorted() {
             add(service, "the server uses \"\(service)\" for forward_auth", [service])

@@ -154,11 +154,11 @@ struct TenantOperations: OperationSource {
 
     /// The operator's routes and header values were meant for the tenant that had the name before.
     private func refuseInheritance(_ name: String) throws(Refusal) {
-        guard store.stored.hasEnded(name), let gift = OperatorEndpoints(lifecycle.setup.config).gifts[.tenant(name)] else {
+        guard store.stored.hasEnded(name), let reference = OperatorEndpoints(lifecycle.setup.config).references[.tenant(name)] else {
             return
         }
         throw Refusal(
-            .conflict, field: "name", "a removed tenant had the name \(name), and \(gift); remove that first, or choose another name")
+            .conflict, field: "name", "a removed tenant had the name \(name), and \(reference); remove that first, or choose another name")
     }
 
     private func changeable<Input, Answer>(_ call: Call<Input, Answer>) throws(Refusal) -> StoredTenant {
@@ -233,7 +233,7 @@ struct TenantOperations: OperationSource {
             config = try tenant.config()
         }
         if isNew, TenantIdentities(lifecycle.setup.config).wouldInherit(config, in: records.map) {
-            throw Refusal(.conflict, field: "name", TenantIdentities.giftAdvice)
+            throw Refusal(.conflict, field: "name", TenantIdentities.referenceAdvice)
         }
         if isNew, let node = absent.node(withOtherThan: config) {
             throw Refusal(.conflict, field: "name", "a file at node \(node) defines \(tenant.name); remove it, or choose another name")

@@ -29,7 +29,7 @@ final class GuardTable: NodeFeature {
     private let absent: AbsentTenants
     private let readiness: Readiness
 
-    private static let followedKinds = GiftLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField, .formerTenant])
+    private static let followedKinds = ReferenceLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField, .formerTenant])
     private static let closure = GuardList([.closed], from: .shared)
     private static let lossClosure = GuardList([.closed], from: .lost)
     private static let problemsMax = 20

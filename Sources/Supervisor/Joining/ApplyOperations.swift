@@ -16,7 +16,7 @@ struct ApplyOperations: OperationSource {
     /// A checked change.
     private struct Plan {
         let before: SettingsRecords
-        let formerGifts: Set<Gift>
+        let formerReferences: Set<OwnerReference>
         let bundle: SettingsBundle
         let patch: FieldRecords.Fields
         let config: ServerConfig
@@ -28,7 +28,7 @@ struct ApplyOperations: OperationSource {
     let parts: NodeParts
     let editor: SettingsEditor
     let shared: SharedSettings
-    let ledger: GiftLedger
+    let ledger: ReferenceLedger
     let tenants: TenantStore
     let reporter: AccessReporter
     let registry: Registry
@@ -103,7 +103,8 @@ struct ApplyOperations: OperationSource {
         let named = part.keys.map(SettingsBundle.field) + request.removed
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }
         var plan = Plan(
-            before: records, formerGifts: ledger.gifts, bundle: bundle, patch: patch, config: config, baseline: reporter.baseline())
+            before: records, formerReferences: ledger.references, bundle: bundle, patch: patch, config: config,
+            baseline: reporter.baseline())
         plan.answer.skipped = given.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
         try stored.refusePartial(bundle, before: before, removed: request.removed, local: (request.local ?? []) + plan.answer.skipped)
         plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
@@ -181,7 +182,7 @@ struct ApplyOperations: OperationSource {
         }
         do throws(ConfigError) {
             let settings = try shared.changes(for: plan.patch, after: plan.before)
-            parts.records.write(ledger.changes(since: plan.formerGifts) + settings) { outcome in
+            parts.records.write(ledger.changes(since: plan.formerReferences) + settings) { outcome in
                 if let refusal = outcome.refusal { undo(refusal.description) } else { report(plan, outcome, turn) }
             }
         } catch {

@@ -22,7 +22,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     private let lifecycle: Lifecycle
     private let editor: SettingsEditor
     private let shared: SharedSettings
-    private let ledger: GiftLedger
+    private let ledger: ReferenceLedger
     private let disconnects: DisconnectService
     private let cluster: () -> Cluster?
     private let steps: JoinSteps
@@ -36,7 +36,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     private static let namedTenantsMax = 20
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, editor: SettingsEditor, shared: SharedSettings, ledger: GiftLedger,
+        _ parts: NodeParts, lifecycle: Lifecycle, editor: SettingsEditor, shared: SharedSettings, ledger: ReferenceLedger,
         disconnects: DisconnectService, cluster: @escaping () -> Cluster?
     ) {
         self.parts = parts

@@ -46,7 +46,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private let files: OwnerFileWatch
     private let presence: UserPresence
     private let claimKeeper: ClaimKeeper
-    private let ledger: GiftLedger
+    private let ledger: ReferenceLedger
     /// At most one for each connection of the control socket.
     private var waiting: [() -> Void] = []
     private lazy var waitTimer = CallbackTimer(parts.loop) { [unowned self] in for run in exchange(&waiting, with: []) { run() } }
@@ -57,7 +57,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence,
         claimKeeper: ClaimKeeper,
-        ledger: GiftLedger
+        ledger: ReferenceLedger
     ) {
         self.ledger = ledger
         (self.parts, self.lifecycle, self.table, self.files, self.presence, self.claimKeeper) = (
@@ -252,7 +252,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private func use(of name: String) -> String? {
         // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
         let guarded = table.index.endings[name] == nil ? table.named.guards[name] : nil
-        return table.named.gifts[.user(name)] ?? guarded ?? Inheritance(table.index, table.named).ofUser(name) ?? currentUse(of: name)
+        return table.named.references[.user(name)] ?? guarded ?? Inheritance(table.index, table.named).ofUser(name) ?? currentUse(of: name)
     }
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.

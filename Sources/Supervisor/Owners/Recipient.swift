@@ -1,4 +1,4 @@
-// For whom a gift was meant: a route, port, header value or exemption that names an owner (rule 6 of docs/access.md). Does no I/O.
+// For whom an owner reference was meant: a route, port, header value or exemption that names an owner (rule 6 of docs/access.md). Does no I/O.
 
 import PikoFeatureSeam
 import PikoJSON
@@ -6,27 +6,27 @@ import PikoRecords
 import PikoServerSettings
 
 extension RecordKind {
-    /// The `Recipient` of an applied gift, by `Gift.id`.
+    /// The `Recipient` of an applied reference, by `OwnerReference.id`.
     static let recipient = RecordKind("recipient")
 }
 
 /// One such setting.
-struct Gift: Hashable {
+struct OwnerReference: Hashable {
     let owner: OwnerName
     /// A digest, because header values are secrets.
     let id: String
 
     var key: RecordKey { RecordKey(.recipient, id) }
 
-    static func all(in named: OperatorEndpoints) -> Set<Gift> {
-        let gifts = named.giftTexts.flatMap { owner, texts in
-            texts.map { Gift(owner: owner, id: JSONValue(strings: [owner.user ?? "", owner.tenant ?? "", $0]).revision) }
+    static func all(in named: OperatorEndpoints) -> Set<OwnerReference> {
+        let references = named.referenceTexts.flatMap { owner, texts in
+            texts.map { OwnerReference(owner: owner, id: JSONValue(strings: [owner.user ?? "", owner.tenant ?? "", $0]).revision) }
         }
-        return Set(gifts)
+        return Set(references)
     }
 }
 
-/// Who had the name when the gift was made.
+/// Who had the name when the reference was made.
 enum Recipient: Equatable {
     /// `created` is in seconds since 1970.
     case user(id: String, created: UInt64)

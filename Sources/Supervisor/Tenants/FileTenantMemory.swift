@@ -7,7 +7,7 @@ struct FileTenantMemory {
     /// What the record of the tenant's removal would need.
     struct Entry: Equatable {
         let keys: String
-        let gifts: Set<String>
+        let references: Set<String>
         let outline: TenantOutline
     }
 
@@ -16,8 +16,8 @@ struct FileTenantMemory {
 
     var bytes: [UInt8] {
         let members = entries.sorted { $0.key < $1.key }.map { name, entry in
-            let gifts = JSONValue(strings: entry.gifts.sorted())
-            return JSONMember(name, JSONValue(fields: ["keys": .string(entry.keys), "gifts": gifts, "outline": entry.outline.json]))
+            let references = JSONValue(strings: entry.references.sorted())
+            return JSONMember(name, JSONValue(fields: ["keys": .string(entry.keys), "gifts": references, "outline": entry.outline.json]))
         }
         return JSONValue.object(members).documentBytes
     }
@@ -27,7 +27,7 @@ struct FileTenantMemory {
         guard case .object(let members)? = try? JSONValue.parse(bytes.span, bytesMax: bytes.count) else { return false }
         for member in members where entries[member.name] == nil {
             entries[member.name] = Entry(
-                keys: member.value.text("keys"), gifts: Set(member.value["gifts"]?.allStrings ?? []),
+                keys: member.value.text("keys"), references: Set(member.value["gifts"]?.allStrings ?? []),
                 outline: TenantOutline(json: member.value["outline"] ?? .object([])))
         }
         return true

@@ -15,7 +15,7 @@ final class FormerTenants: NodeFeature {
     private let lifecycle: Lifecycle
     private let tenants: TenantStore
     private let owners: OwnerService
-    private let ledger: GiftLedger
+    private let ledger: ReferenceLedger
     private let enrolments: TenantIdentities.Enrolments
     private var identities = TenantIdentities()
     /// Gets the name of each file that has changed. Nil: other tenants may be blocked or rejected now.
@@ -35,7 +35,7 @@ final class FormerTenants: NodeFeature {
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, tenants: TenantStore, keys: TokenKeyWatcher,
-        ledger: GiftLedger, usedEnrolments: @escaping (String) -> Set<String>
+        ledger: ReferenceLedger, usedEnrolments: @escaping (String) -> Set<String>
     ) {
         self.tenants = tenants
         self.parts = parts

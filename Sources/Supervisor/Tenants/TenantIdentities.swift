@@ -55,12 +55,12 @@ struct TenantIdentities {
     private struct Former {
         let keys: String
         let wasFile: Bool
-        let gifts: [String]
+        let references: [String]
         let enrolments: [String]
 
         var json: JSONValue {
             JSONValue(fields: [
-                "keys": .string(keys), "file": .bool(wasFile), "gifts": JSONValue(strings: gifts),
+                "keys": .string(keys), "file": .bool(wasFile), "gifts": JSONValue(strings: references),
                 "enrolments": JSONValue(strings: enrolments),
             ])
         }
@@ -68,26 +68,26 @@ struct TenantIdentities {
         static func named(_ name: String, in map: RecordMap) -> Former? {
             guard let json = map.value(RecordKey(.formerTenant, name)).flatMap(JSONValue.init(document:)) else { return nil }
             return Former(
-                keys: json.text("keys"), wasFile: json["file"] == .bool(true), gifts: json["gifts"]?.allStrings ?? [],
+                keys: json.text("keys"), wasFile: json["file"] == .bool(true), references: json["gifts"]?.allStrings ?? [],
                 enrolments: json["enrolments"]?.allStrings ?? [])
         }
     }
 
-    private var gifts: [String: [String]] = [:]
-    /// The tenants that began as files, and those with gifts. Any other has an ID of its own, and leaves nothing.
+    private var references: [String: [String]] = [:]
+    /// The tenants that began as files, and those with references. Any other has an ID of its own, and leaves nothing.
     private var holders: [String: TenantConfig] = [:]
 
     /// Longer lists would not fit into a record.
-    private static let giftsMax = 1_024
+    private static let referencesMax = 1_024
     private static let enrolmentsMax = 64
 
     init() {}
 
     init(_ config: ServerConfig, rotated: [(tenant: String, auth: AuthConfig)] = []) {
         if config.server.domain.isEmpty { return }
-        for case (.tenant(let name), let texts) in OperatorEndpoints(config).giftTexts { gifts[name] = texts }
+        for case (.tenant(let name), let texts) in OperatorEndpoints(config).referenceTexts { references[name] = texts }
         let tenants = config.upstream.tenants
-        for index in tenants.indices where tenants[index].beganAsFile || gifts[tenants[index].id] != nil {
+        for index in tenants.indices where tenants[index].beganAsFile || references[tenants[index].id] != nil {
             holders[tenants[index].id] = tenants[index]
         }
         for (name, auth) in rotated { holders[name]?.auth = auth }
@@ -95,7 +95,7 @@ struct TenantIdentities {
 
     /// The records for the step from an earlier configuration to this one.
     func changes(since before: TenantIdentities, in map: RecordMap, _ enrolments: Enrolments) -> [RecordChange] {
-        let names = Set(before.holders.keys).union(holders.keys).union(before.gifts.keys)
+        let names = Set(before.holders.keys).union(holders.keys).union(before.references.keys)
         return names.flatMap { name -> [RecordChange] in
             let key = RecordKey(.formerTenant, name)
             let former = Former.named(name, in: map)
@@ -109,18 +109,19 @@ struct TenantIdentities {
             if let former, let holder, hasRotated(holder, from: former, before, map) { return [.delete(key)] }
             if let old = before.holders[name], isRemoved(old), !TenantKeyHistory.isOutdated(old, in: map) {
                 let next = leaving(old, after: former, before, enrolments)
-                if next.wasFile || !next.gifts.isEmpty { return [.set(key, next.json.documentBytes)] }
+                if next.wasFile || !next.references.isEmpty { return [.set(key, next.json.documentBytes)] }
             }
             guard let former else { return [] }
             var changes = newID(of: holder, after: former, in: map)
             let lost = before.digests(of: name).subtracting(digests(of: name))
             let rest = Former(
-                keys: former.keys, wasFile: former.wasFile, gifts: former.gifts.filter { !lost.contains($0) }, enrolments: former.enrolments
+                keys: former.keys, wasFile: former.wasFile, references: former.references.filter { !lost.contains($0) },
+                enrolments: former.enrolments
             )
             let hasSuccessor = holder.map { $0.source == .file && obstacle(to: $0, rest, enrolments) == nil } ?? false
-            if rest.gifts.isEmpty, hasSuccessor || !rest.wasFile {
+            if rest.references.isEmpty, hasSuccessor || !rest.wasFile {
                 changes.append(.delete(key))
-            } else if rest.gifts != former.gifts {
+            } else if rest.references != former.references {
                 changes.append(.set(key, rest.json.documentBytes))
             }
             return changes
@@ -131,13 +132,13 @@ struct TenantIdentities {
 
     func beganAsFile(_ name: String) -> Bool { holders[name]?.beganAsFile == true }
 
-    /// The tenants from files that are new, or have other settings or gifts.
+    /// The tenants from files that are new, or have other settings or references.
     func changedFiles(since before: TenantIdentities) -> [String: FileTenantMemory.Entry] {
         holders.compactMapValues { tenant in
             let name = tenant.id
-            let isSame = before.holders[name] == tenant && before.gifts[name] == gifts[name]
+            let isSame = before.holders[name] == tenant && before.references[name] == references[name]
             if isSame || tenant.source == .record { return nil }
-            return FileTenantMemory.Entry(keys: Self.keys(of: tenant), gifts: digests(of: name), outline: TenantOutline(tenant))
+            return FileTenantMemory.Entry(keys: Self.keys(of: tenant), references: digests(of: name), outline: TenantOutline(tenant))
         }
     }
 
@@ -146,14 +147,14 @@ struct TenantIdentities {
         guard Former.named(name, in: map) == nil, holders[name].map(Self.keys) != file.keys else { return nil }
         guard !TenantKeyHistory(of: name, in: map).hasEnded(file.keys) else { return nil }
         let former = Former(
-            keys: file.keys, wasFile: true, gifts: remaining(file.gifts, of: name),
+            keys: file.keys, wasFile: true, references: remaining(file.references, of: name),
             enrolments: Self.unrevoked(enrolments.used(name), of: name, enrolments))
         return .set(RecordKey(.formerTenant, name), former.json.documentBytes)
     }
 
     /// Whether the operator's settings would give it a removed tenant's visitors or header values.
     func wouldInherit(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
-        Former.named(tenant.id, in: map).map { $0.keys != Self.keys(of: tenant) && !digests(of: tenant.id).isDisjoint(with: $0.gifts) }
+        Former.named(tenant.id, in: map).map { $0.keys != Self.keys(of: tenant) && !digests(of: tenant.id).isDisjoint(with: $0.references) }
             ?? false
     }
 
@@ -187,9 +188,10 @@ struct TenantIdentities {
 
     /// The same for files that hide another tenant. That one may still be in effect at other nodes, so no record tells of it.
     func shadowingFiles(of stored: TenantRecords) -> [String: String] {
-        if gifts.isEmpty { return [:] }
+        if references.isEmpty { return [:] }
         return holders.compactMapValues { tenant in
-            guard tenant.source == .file, gifts[tenant.id] != nil, stored.hasOther(than: Self.keys(of: tenant), named: tenant.id) else {
+            guard tenant.source == .file, references[tenant.id] != nil, stored.hasOther(than: Self.keys(of: tenant), named: tenant.id)
+            else {
                 return nil
             }
             return "its file hides a stored tenant, whose routes, ports or header values it would get; remove one of the two"
@@ -198,13 +200,13 @@ struct TenantIdentities {
 
     private func obstacle(to tenant: TenantConfig, _ former: Former, _ enrolments: Enrolments) -> String? {
         if former.keys == Self.keys(of: tenant) { return nil }
-        if !digests(of: tenant.id).isDisjoint(with: former.gifts) { return Self.giftAdvice }
+        if !digests(of: tenant.id).isDisjoint(with: former.references) { return Self.referenceAdvice }
         // Piko does not revoke them itself: that is final, and the devices may be out of reach.
         guard tenant.beganAsFile, let id = former.enrolments.first(where: { !enrolments.isRevoked($0, tenant.id) }) else { return nil }
         return "the devices of a removed tenant of this name could serve it; revoke the jti \"\(id)\", or restore that tenant's key"
     }
 
-    static let giftAdvice =
+    static let referenceAdvice =
         "proxy.routes, proxy.ports or endpoints still has an entry for a removed tenant of this name; remove that entry first"
 
     /// Whether the file still accepts the former key, or has changed in place here while only another node lacked it.
@@ -225,17 +227,17 @@ struct TenantIdentities {
     private func leaving(_ old: TenantConfig, after former: Former?, _ before: TenantIdentities, _ enrolments: Enrolments) -> Former {
         let wasClosed = former.flatMap { before.obstacle(to: old, $0, enrolments) } != nil
         let devices = (old.beganAsFile ? enrolments.used(old.id) : []).union(former?.enrolments ?? [])
-        // `GiftLedger` knows which gifts were meant for the stored tenant that the file has hidden.
+        // `ReferenceLedger` knows which references were meant for the stored tenant that the file has hidden.
         let hasHiddenAnother = holders[old.id]?.source == .record
         return Former(
             keys: former.flatMap { wasClosed ? $0.keys : nil } ?? Self.keys(of: old),
             wasFile: old.beganAsFile || former?.wasFile == true,
-            gifts: hasHiddenAnother ? [] : remaining(before.digests(of: old.id), of: old.id),
+            references: hasHiddenAnother ? [] : remaining(before.digests(of: old.id), of: old.id),
             enrolments: Self.unrevoked(devices, of: old.id, enrolments))
     }
 
-    private func remaining(_ gifts: Set<String>, of name: String) -> [String] {
-        Array(gifts.intersection(digests(of: name)).sorted().prefix(Self.giftsMax))
+    private func remaining(_ references: Set<String>, of name: String) -> [String] {
+        Array(references.intersection(digests(of: name)).sorted().prefix(Self.referencesMax))
     }
 
     static func unrevoked(_ ids: Set<String>, of name: String, _ enrolments: Enrolments) -> [String] {
@@ -255,7 +257,7 @@ struct TenantIdentities {
         RecordMap.fileIDPrefix + JSONValue(strings: [former.keys, keys(of: holder)]).revision
     }
 
-    private func digests(of name: String) -> Set<String> { Set((gifts[name] ?? []).map { JSONValue.string($0).revision }) }
+    private func digests(of name: String) -> Set<String> { Set((references[name] ?? []).map { JSONValue.string($0).revision }) }
 
     /// Its `keys`, and those that it has while an extra secret is the main one.
     static func allKeys(of tenant: TenantConfig) -> [String] {

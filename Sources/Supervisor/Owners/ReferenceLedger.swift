@@ -1,4 +1,4 @@
-// Ties each gift to its recipient, and finds the owners that would get another's. A node refuses such an owner, but only if it has the gift:
+// Ties each reference to its recipient, and finds the owners that would get another's. A node refuses such an owner, but only if it has the reference:
 // that may be in another node's file, or be applied at the same time.
 
 import PikoFeatureSeam
@@ -8,11 +8,11 @@ import PikoOwners
 import PikoRecords
 import PikoServerSettings
 
-/// Applied gifts have records. The node remembers the others by itself.
-final class GiftLedger: NodeFeature {
+/// Applied references have records. The node remembers the others by itself.
+final class ReferenceLedger: NodeFeature {
     /// The owners that nobody may visit.
     var inheritors: Set<OwnerName> { Set(inherited.map(\.owner)) }
-    private var inherited: Set<Gift> = []
+    private var inherited: Set<OwnerReference> = []
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let table: OwnerTable
@@ -20,20 +20,20 @@ final class GiftLedger: NodeFeature {
     private let shared: SharedSettings
     private let file: StateFile
     private var texts: [OwnerName: [String]] = [:]
-    private(set) var gifts: Set<Gift> = []
-    /// By `Gift.id`.
+    private(set) var references: Set<OwnerReference> = []
+    /// By `OwnerReference.id`.
     private var applied: [String: Recipient] = [:]
     private var local: [String: Recipient] = [:]
-    /// The gifts that an `apply` has removed, and when. A concurrent one may still have them in its list.
+    /// The references that an `apply` has removed, and when. A concurrent one may still have them in its list.
     private var removed: [String: (recipient: Recipient, time: UInt64)] = [:]
-    /// `local` before its last change. A stored gift may have no record.
+    /// `local` before its last change. A stored reference may have no record.
     private var lastRecipients: [String: Recipient] = [:]
     /// Who had each name when the ledger last looked.
     private var owners: [OwnerName: Recipient] = [:]
-    /// The same for tenants from files. New gifts are theirs, even if they hide a stored tenant.
+    /// The same for tenants from files. New references are theirs, even if they hide a stored tenant.
     private var fileOwners: [OwnerName: Recipient] = [:]
     private var isRunning = false
-    /// Whether it has judged the gifts that the node started with.
+    /// Whether it has judged the references that the node started with.
     private var hasCaughtUp = false
 
     private static let removedMax = 1_024
@@ -66,7 +66,7 @@ final class GiftLedger: NodeFeature {
 
     func configurationChanged() {
         guard !config.server.domain.isEmpty else { return }
-        if exchange(&texts, with: table.named.giftTexts) != texts { gifts = Gift.all(in: table.named) }
+        if exchange(&texts, with: table.named.referenceTexts) != texts { references = OwnerReference.all(in: table.named) }
         file.refresh()
         update()
     }
@@ -78,12 +78,12 @@ final class GiftLedger: NodeFeature {
 
     func recordsStateChanged() { update() }
 
-    /// The records for an `apply` that has replaced a configuration with the gifts `before`.
-    func changes(since before: Set<Gift>) -> [RecordChange] {
-        let added = gifts.subtracting(before).map { RecordChange.set($0.key, recipient(ofNew: $0).json.documentBytes) }
-        let gone = before.subtracting(gifts).compactMap { gift -> RecordChange? in
-            guard let meant = applied[gift.id] ?? lastRecipients[gift.id] else { return nil }
-            return .set(gift.key, meant.json.updating(fields: ["removed": .count(StateFolder.now)]).documentBytes)
+    /// The records for an `apply` that has replaced a configuration with the references `before`.
+    func changes(since before: Set<OwnerReference>) -> [RecordChange] {
+        let added = references.subtracting(before).map { RecordChange.set($0.key, recipient(ofNew: $0).json.documentBytes) }
+        let gone = before.subtracting(references).compactMap { reference -> RecordChange? in
+            guard let meant = applied[reference.id] ?? lastRecipients[reference.id] else { return nil }
+            return .set(reference.key, meant.json.updating(fields: ["removed": .count(StateFolder.now)]).documentBytes)
         }
         let written = Set((added + gone).map(\.key.name))
         let oldest = removed.filter { applied[$0.key] == nil && !written.contains($0.key) }.sorted { $0.value.time > $1.value.time }
@@ -93,11 +93,11 @@ final class GiftLedger: NodeFeature {
     /// The records that give a new user the settings that name it. They were meant for a user whose record is lost.
     func changes(reassigningTo user: User) -> [RecordChange] {
         let recipient = Recipient.user(id: user.idText, created: user.created)
-        return gifts.filter { $0.owner == .user(user.name) }.map { .set($0.key, recipient.json.documentBytes) }
+        return references.filter { $0.owner == .user(user.name) }.map { .set($0.key, recipient.json.documentBytes) }
     }
 
     /// The records for a node whose own settings become the cluster's.
-    var sharing: [RecordChange] { gifts.map { .set($0.key, recipient(of: $0).json.documentBytes) } }
+    var sharing: [RecordChange] { references.map { .set($0.key, recipient(of: $0).json.documentBytes) } }
 
     private func read(_ keys: [RecordKey]) {
         for key in keys {
@@ -108,20 +108,22 @@ final class GiftLedger: NodeFeature {
         }
     }
 
-    private func recipient(of gift: Gift) -> Recipient { applied[gift.id] ?? local[gift.id] ?? recipient(ofNew: gift) }
+    private func recipient(of reference: OwnerReference) -> Recipient {
+        applied[reference.id] ?? local[reference.id] ?? recipient(ofNew: reference)
+    }
 
-    private func recipient(ofNew gift: Gift) -> Recipient {
-        if let present = fileOwners[gift.owner] ?? owners[gift.owner] { return present }
-        guard let tenant = gift.owner.tenant else {
+    private func recipient(ofNew reference: OwnerReference) -> Recipient {
+        if let present = fileOwners[reference.owner] ?? owners[reference.owner] { return present }
+        guard let tenant = reference.owner.tenant else {
             // The first user of a name may have its exemption.
-            return table.named.gifts[gift.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
+            return table.named.references[reference.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
         }
         // Some stored endings have only the name of the removed tenant.
         return !hasCaughtUp && tenants.stored.hasEnded(tenant) ? .tenant(id: "ended", keys: "") : .anyone
     }
 
     private func presentOwners() -> [OwnerName: Recipient] {
-        if gifts.isEmpty { return [:] }
+        if references.isEmpty { return [:] }
         var found: [OwnerName: Recipient] = [:]
         for name in texts.keys {
             guard let user = name.user.flatMap({ table.index.users(named: $0).first }), table.index.blocker(of: user) == nil else {
@@ -129,12 +131,12 @@ final class GiftLedger: NodeFeature {
             }
             found[name] = .user(id: user.idText, created: user.created)
         }
-        // A stored tenant keeps its gifts while a file hides it.
+        // A stored tenant keeps its references while a file hides it.
         return found.merging(recipients(inFiles + texts.keys.compactMap(\.tenant).compactMap(tenants.stored.config))) { $1 }
     }
 
     private var inFiles: [TenantConfig] {
-        gifts.isEmpty ? [] : config.upstream.tenants.prefix(while: { $0.source == .file }).filter { texts[.tenant($0.id)] != nil }
+        references.isEmpty ? [] : config.upstream.tenants.prefix(while: { $0.source == .file }).filter { texts[.tenant($0.id)] != nil }
     }
 
     /// The last tenant of a name wins.
@@ -150,13 +152,15 @@ final class GiftLedger: NodeFeature {
     private func update() {
         guard isRunning else { return }
         let present = presentOwners()
-        let withdrawn = inherited.subtracting(gifts)
+        let withdrawn = inherited.subtracting(references)
         for id in removed.keys { applied[id] = nil }
-        for gift in stillShared(gifts.filter { removed[$0.id] != nil }) { applied[gift.id] = removed[gift.id]?.recipient }
-        inherited = gifts.filter { gift in
-            guard let meant = applied[gift.id] ?? local[gift.id] else { return false }
-            if let owner = present[gift.owner] { return meant.excludes(owner) }
-            guard case .user = meant, let word = gift.owner.user else { return false }
+        for reference in stillShared(references.filter { removed[$0.id] != nil }) {
+            applied[reference.id] = removed[reference.id]?.recipient
+        }
+        inherited = references.filter { reference in
+            guard let meant = applied[reference.id] ?? local[reference.id] else { return false }
+            if let owner = present[reference.owner] { return meant.excludes(owner) }
+            guard case .user = meant, let word = reference.owner.user else { return false }
             return table.index.fleets.contains(word)
         }
         // Until it has caught up, the node may know only the earlier owners.
@@ -169,7 +173,7 @@ final class GiftLedger: NodeFeature {
     }
 
     /// Those that the shared settings have, whether or not this node's own file hides them.
-    private func stillShared(_ candidates: Set<Gift>) -> Set<Gift> {
+    private func stillShared(_ candidates: Set<OwnerReference>) -> Set<OwnerReference> {
         guard !candidates.isEmpty, let values = shared.recorded?.bundle.values else { return [] }
         var unhidden = config
         unhidden.rules.endpoints = values.rules
@@ -182,22 +186,22 @@ final class GiftLedger: NodeFeature {
             port.endpointID = endpoints.first ?? ""
             return port
         }
-        return candidates.intersection(Gift.all(in: OperatorEndpoints(unhidden)))
+        return candidates.intersection(OwnerReference.all(in: OperatorEndpoints(unhidden)))
     }
 
-    /// Notes the recipients of new gifts, and the new keys and IDs of rightful owners. Returns the records for that.
+    /// Notes the recipients of new references, and the new keys and IDs of rightful owners. Returns the records for that.
     private func follow(_ present: [OwnerName: Recipient]) -> [RecordChange] {
         let before = exchange(&owners, with: present)
         fileOwners = recipients(inFiles)
         var remembered: [String: Recipient] = [:]
         var changes: [RecordChange] = []
-        for gift in gifts {
-            let meant = recipient(of: gift)
-            let next = present[gift.owner].flatMap { meant.excludes($0) ? nil : $0 } ?? meant
-            remembered[gift.id] = next
+        for reference in references {
+            let meant = recipient(of: reference)
+            let next = present[reference.owner].flatMap { meant.excludes($0) ? nil : $0 } ?? meant
+            remembered[reference.id] = next
             // Only after a change, so that nodes which disagree do not write in turn.
-            let isNews = next != meant && next != before[gift.owner]
-            if isNews, applied[gift.id] != nil { changes.append(.set(gift.key, next.json.documentBytes)) }
+            let isNews = next != meant && next != before[reference.owner]
+            if isNews, applied[reference.id] != nil { changes.append(.set(reference.key, next.json.documentBytes)) }
         }
         if local != remembered {
             lastRecipients = exchange(&local, with: remembered)
