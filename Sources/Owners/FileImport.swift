@@ -54,7 +54,7 @@ public struct FileImport: Equatable {
         let endedIDs = text.ended.map(\.value)
         let names = Set(endedIDs.compactMap { index.invites[$0].flatMap { index.users[$0]?.name } })
         // A file that exists again holds a later invite.
-        var changes = names.sorted().flatMap { index.ending($0, at: files[$0].map { max($0.modified, 1) - 1 } ?? now) }
+        var changes = names.sorted().flatMap { index.tombstone($0, at: files[$0].map { max($0.modified, 1) - 1 } ?? now) }
         let shared = text.own.filter(\.fitsRecord).suffix(Self.linesMax)
         let orphans = (text.copied + text.ended).filter { index.listed[$0] == nil && $0.fitsRecord }
         let hasRoom = index.listed.values.reduce(0) { $0 + $1.count } < Self.listingsMax
@@ -76,9 +76,9 @@ public struct FileImport: Equatable {
         for (name, file) in files {
             let ids = Set(file.ids).filter { index.invites[$0] == nil && User.Invite.isValid(id: $0, of: name) }
             if ids.isEmpty { continue }
-            let ending = index.endings[name]
-            // An ending also covers the earlier invites in another node's files.
-            let known = ending.flatMap { $0.time >= file.modified ? $0.user : nil } ?? index.users(named: name).first?.id
+            let tombstone = index.tombstones[name]
+            // A tombstone also covers the earlier invites in another node's files.
+            let known = tombstone.flatMap { $0.time >= file.modified ? $0.user : nil } ?? index.users(named: name).first?.id
             // Every node that imports this name arrives at the same user.
             var id = known ?? TokenDigest.id(Array("imported \(name)".utf8))
             while known == nil, index.ended.contains(id) { id &+= 1 }

@@ -35,7 +35,8 @@ public struct Inheritance {
     /// operator's.
     public var closedToFleets: Set<String> {
         let former =
-            prefixes.isEmpty ? words.keys.filter { index.endings[$0] != nil } : index.endings.keys.filter { reference(for: $0) != nil }
+            prefixes.isEmpty
+            ? words.keys.filter { index.tombstones[$0] != nil } : index.tombstones.keys.filter { reference(for: $0) != nil }
         return Set(former + prefixes.keys.filter(hasHadUser).map { $0 + "*" })
     }
 
@@ -43,7 +44,7 @@ public struct Inheritance {
 
     private func coveringPrefixes(of name: String) -> [String] { name.indices.map { String(name[...$0]) }.filter { prefixes[$0] != nil } }
 
-    private func hasHadUser(_ name: String) -> Bool { index.endings[name] != nil || !index.users(named: name).isEmpty }
+    private func hasHadUser(_ name: String) -> Bool { index.tombstones[name] != nil || !index.users(named: name).isEmpty }
 
     private func hasHadOwner(_ name: String) -> Bool { hasHadUser(name) || index.hasHadFleet(name) }
 }

@@ -24,7 +24,7 @@ public struct UserIndex {
         public let until: UInt64
     }
 
-    public struct Ending: Equatable {
+    public struct Tombstone: Equatable {
         public let user: UInt64
         /// In milliseconds since 1970, by the clock of the node that ended the user.
         public let time: UInt64
@@ -34,8 +34,8 @@ public struct UserIndex {
     public private(set) var held = OwnerIndex()
     /// The first words of devices' names.
     public private(set) var fleets: Set<String> = []
-    /// The last ending of each name.
-    public private(set) var endings: [String: Ending] = [:]
+    /// The last tombstone of each name.
+    public private(set) var tombstones: [String: Tombstone] = [:]
     public private(set) var ended: Set<UInt64> = []
     /// What stays revoked for ever, including the invites of ended users.
     public private(set) var revoked: Set<Revocation> = []
@@ -131,8 +131,8 @@ public struct UserIndex {
     }
 
     /// Ends every user of the name. Others lose their reach to it, which would otherwise cover a later user's endpoints.
-    public func ending(_ name: String, at time: UInt64) -> [RecordChange] {
-        var changes = users(named: name).map { OwnerRecords.end($0, at: max(time, (endings[name]?.time ?? 0) + 1)) }
+    public func tombstone(_ name: String, at time: UInt64) -> [RecordChange] {
+        var changes = users(named: name).map { OwnerRecords.end($0, at: max(time, (tombstones[name]?.time ?? 0) + 1)) }
         changes += users(named: name).flatMap { remains(of: $0.id) + endingSessions(of: $0, at: time) }
         if changes.isEmpty || fleets.contains(name) { return changes }
         for user in usersWithReach.compactMap({ users[$0] }) {
@@ -143,7 +143,7 @@ public struct UserIndex {
     }
 
     /// Ends the sessions of the user's email address. `time`: in milliseconds since 1970.
-    /// Also drops the records of earlier endings, once no session can be that old.
+    /// Also drops the records of earlier tombstones, once no session can be that old.
     public func endingSessions(of user: User, at time: UInt64) -> [RecordChange] {
         if user.email.isEmpty { return [] }
         let key = UserFact.sessionsEnded(user.email).key(of: user.id)
@@ -254,7 +254,7 @@ public struct UserIndex {
         if case .sessionsEnded(let email) = fact {
             let second = value.flatMap { UInt64(String(decoding: $0, as: UTF8.self)) }
             endedSessions[key] = second.map { EndedSessions(email: email, until: $0) }
-            if let ending = endedSessions[key] { changes.endedSessions.append(ending) }
+            if let tombstone = endedSessions[key] { changes.endedSessions.append(tombstone) }
         }
         facts[id, default: [:]][fact] = value
         if case .invite(let invite) = fact { invites[invite] = value == nil ? nil : id }
@@ -268,7 +268,7 @@ public struct UserIndex {
 
     private mutating func rebuild(_ id: UInt64, in map: RecordMap, _ changes: inout Changes) {
         let record = map[RecordKey(.user, String(id, radix: 16))]
-        let json = (record?.value ?? record?.ending).flatMap(JSONValue.init(document:)) ?? .null
+        let json = (record?.value ?? record?.tombstone).flatMap(JSONValue.init(document:)) ?? .null
         let (name, time) = (users[id]?.name ?? json.text("name"), UInt64(clamping: json["time"]?.integer ?? 0))
         held.remove(.user(name))
         if let former = users[id]?.email { byEmail[former]?.remove(id) }
@@ -284,7 +284,7 @@ public struct UserIndex {
         if let owner = competitors.first { held.insert(Owner(user: name, owner.scope, created: owner.created)) }
         guard record?.isEnded == true else { return }
         ended.insert(id)
-        if endings[name].map({ ($0.time, $0.user) < (time, id) }) ?? true { endings[name] = Ending(user: id, time: time) }
+        if tombstones[name].map({ ($0.time, $0.user) < (time, id) }) ?? true { tombstones[name] = Tombstone(user: id, time: time) }
         for case .invite(let invite) in (facts[id] ?? [:]).keys {
             let entry = Revocation(.id, invite)
             if revoked.insert(entry).inserted { changes.revocations.insert(entry) }

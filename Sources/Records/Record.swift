@@ -53,7 +53,7 @@ public struct Record: Equatable, Sendable {
     }
 
     public let key: RecordKey
-    /// The latest write, or the first ending.
+    /// The latest write, or the first tombstone.
     var latest: Write
     public internal(set) var isEnded = false
     /// Latest first.
@@ -63,13 +63,13 @@ public struct Record: Equatable, Sendable {
 
     /// Nil if the record is deleted or ended.
     public var value: [UInt8]? { isEnded ? nil : winner.value }
-    /// The note of the ending, if there is one.
-    public var ending: [UInt8]? { isEnded ? latest.value ?? [] : nil }
+    /// The note of the tombstone, if there is one.
+    public var tombstone: [UInt8]? { isEnded ? latest.value ?? [] : nil }
     /// The stamp of the write in effect.
     public var stamp: RecordStamp { winner.stamp }
     /// The restrictive writes that no write has seen yet. The first is in effect.
     public var restrictiveValues: [[UInt8]?] { restrictions.filter { !$0.isLifted }.map(\.write.value) }
-    /// When nodes forget the record, in seconds since 1970. No wall clock can remove an ending or a restriction.
+    /// When nodes forget the record, in seconds since 1970. No wall clock can remove a tombstone or a restriction.
     public var expires: UInt64? { isEnded || !restrictions.isEmpty || latest.expires == 0 ? nil : latest.expires }
 
     /// Whether the record takes something away, so that it may use the reserved room.

@@ -18,7 +18,7 @@ public enum RecordChange: Equatable, Sendable {
         }
     }
 
-    public var isEnding: Bool { if case .end = self { true } else { false } }
+    public var isTombstone: Bool { if case .end = self { true } else { false } }
 
     /// The record after this change; nil if there is nothing to delete.
     func applied(to old: Record?, stamp: RecordStamp) throws(RecordRefusal) -> Record? {

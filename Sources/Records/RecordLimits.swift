@@ -11,7 +11,7 @@ public struct RecordLimits: Sendable {
 
     /// Both sides of a partition may have filled their maps, so other nodes' records get more room.
     var mergedBytesMax: Int { bytesMax / 2 * 3 }
-    /// Only endings, restrictions and deletions use the rest.
+    /// Only tombstones, restrictions and deletions use the rest.
     var reserveBytesMax: Int { bytesMax * 2 }
 
     public static let kindBytesMax = 32

@@ -37,7 +37,7 @@ public struct RecordMap: Sendable {
 
     public func value(_ key: RecordKey) -> [UInt8]? { self[key]?.value }
 
-    /// The records that have a value or an ending, in no order.
+    /// The records that have a value or a tombstone, in no order.
     public func records(of kind: RecordKind) -> [Record] {
         kinds[kind]?.values.compactMap { $0.record.isEnded || $0.record.value != nil ? $0.record : nil } ?? []
     }

@@ -1,4 +1,4 @@
-// Fetches what another node has and this one lacks. The records merge together at the end, so that no grant applies before its ending.
+// Fetches what another node has and this one lacks. The records merge together at the end, so that no grant applies before its tombstone.
 
 /// The steps of one pull.
 struct RecordPull {

@@ -1,10 +1,10 @@
 // A random history of records in a gossiping cluster: partitions, crashes, full and wiped disks, old backups and wrong clocks.
 //
-// At all times, no node that has stored an ending admits its subject, and no node has half of a batch. Once the network is whole:
+// At all times, no node that has stored a tombstone admits its subject, and no node has half of a batch. Once the network is whole:
 // * all nodes have the same records;
 // * a confirmed write is there, unless every node that confirmed it has lost its disk;
 // * a restriction holds, unless a write has seen it;
-// * a new ending reaches every node within two seconds, even over a broken link.
+// * a new tombstone reaches every node within two seconds, even over a broken link.
 
 import PikoBase
 import PikoGossip
@@ -76,7 +76,7 @@ public final class RecordScenario {
         for node in runs.indices where runs[node] == nil { start(node) }
         wait(.seconds(60), for: "all nodes to agree") { lasting(at: $0) == lasting(at: 0) && runs[$0]?.live.count == runs.count - 1 }
         checkConfirmedWrites()
-        checkLastEnding()
+        checkLastTombstone()
         agenda = [:]
         return failure.map { "records, seed \(seed): \($0)\n" + history.joined(separator: "\n") }
     }
@@ -181,7 +181,7 @@ public final class RecordScenario {
         history.append("\(steps): \(name) \(changes[0].key) at \(run.node), value \(value[0])")
         seenRestrictions.formUnion(run.replica.map[changes[0].key]?.restrictiveValues ?? [])
         var written: [Record] = []
-        run.replica.write(changes, isKept: changes[0].isEnding) { [weak self, disks] outcome in
+        run.replica.write(changes, isKept: changes[0].isTombstone) { [weak self, disks] outcome in
             let holders = outcome.confirmed.compactMap { Int($0) }.map { disks[$0] }
             for record in written { self?.noteConfirmed(record, on: holders) }
         }
@@ -221,7 +221,7 @@ public final class RecordScenario {
         }
     }
 
-    private func checkLastEnding() {
+    private func checkLastTombstone() {
         // Calls that the network has lost must time out first.
         for _ in 0..<250 { advance() }
         let key = RecordKey(RecordKind("user"), "last")

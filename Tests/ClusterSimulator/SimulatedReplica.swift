@@ -10,9 +10,9 @@ final class SimulatedDisk {
     var bytes = RecordFile.bytes(of: RecordMap(), marker: marker)
     lazy var syncedSize = bytes.count
     var isFull = false
-    /// The records and the endings that a sync has covered.
+    /// The records and the tombstones that a sync has covered.
     var synced = RecordMap()
-    var endings: Set<RecordKey> = []
+    var tombstones: Set<RecordKey> = []
 }
 
 final class SimulatedReplica: ReplicaHost {
@@ -24,11 +24,11 @@ final class SimulatedReplica: ReplicaHost {
     var digests: [String: UInt64] = [:]
     var published: UInt64 = 0
     private unowned let scenario: RecordScenario
-    private var endings: Set<RecordKey>
+    private var tombstones: Set<RecordKey>
     private var isBehind = false
 
     init(_ node: Int, disk: SimulatedDisk, in scenario: RecordScenario) {
-        (self.node, self.disk, self.scenario, endings) = (node, disk, scenario, disk.endings)
+        (self.node, self.disk, self.scenario, tombstones) = (node, disk, scenario, disk.tombstones)
         // Pages are a fraction of the limit, so pulls need several.
         var limits = RecordLimits()
         limits.bytesMax = 128 << 10
@@ -62,7 +62,7 @@ final class SimulatedReplica: ReplicaHost {
                 (disk.bytes, isBehind) = (RecordFile.bytes(of: replica.map, marker: SimulatedDisk.marker), false)
             }
             if isBehind { return done("the disk is full") }
-            (disk.syncedSize, disk.synced, disk.endings) = (disk.bytes.count, replica.map, endings)
+            (disk.syncedSize, disk.synced, disk.tombstones) = (disk.bytes.count, replica.map, tombstones)
             done(nil)
         }
     }
@@ -81,8 +81,8 @@ final class SimulatedReplica: ReplicaHost {
 
     func recordsChanged(_ keys: [RecordKey]) {
         let map = replica.map
-        endings.formUnion(keys.filter { map[$0]?.isEnded == true })
-        for key in endings where map[key]?.isEnded != true || map.value(key) != nil { scenario.fail("\(node) admits \(key) again") }
+        tombstones.formUnion(keys.filter { map[$0]?.isEnded == true })
+        for key in tombstones where map[key]?.isEnded != true || map.value(key) != nil { scenario.fail("\(node) admits \(key) again") }
         if map.value(RecordScenario.pair[0]) != map.value(RecordScenario.pair[1]) { scenario.fail("\(node) has half of a batch") }
     }
 }

@@ -19,7 +19,7 @@ import Testing
 
     @Test func readsVersion1() throws {
         let stored = try RecordFile(reading: Array(Data(contentsOf: Self.corpus.appending(path: "file-1"))))
-        #expect(!stored.isDamaged && stored.map.value(key("set")) == [1] && stored.map[key("ended")]?.ending == [2])
+        #expect(!stored.isDamaged && stored.map.value(key("set")) == [1] && stored.map[key("ended")]?.tombstone == [2])
         #expect(stored.map[key("restricted")]?.restrictiveValues == [[3]] && stored.map[key("brief")]?.expires == 99)
     }
 

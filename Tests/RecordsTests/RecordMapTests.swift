@@ -110,7 +110,7 @@ private let ada = key("ada")
     }
 
     @Test(arguments: [(4, 1 << 20), (100, 1_100)])
-    func aFullMapHasRoomForEndings(_ recordsMax: Int, _ bytesMax: Int) throws {
+    func aFullMapHasRoomForTombstones(_ recordsMax: Int, _ bytesMax: Int) throws {
         var map = RecordMap()
         (map.limits.recordsMax, map.limits.bytesMax) = (recordsMax, bytesMax)
         map = try map.after((0..<4).map { .set(key("\($0)"), [0]) })
@@ -126,7 +126,7 @@ private let ada = key("ada")
     }
 
     /// Otherwise every user who has ever left would count towards the limit.
-    @Test func endingsFreeRoom() throws {
+    @Test func tombstonesFreeRoom() throws {
         var map = RecordMap()
         map.limits.recordsMax = 1
         #expect(try map.after([.set(ada, []), .end(ada), .set(key("bob"), [])]).count == 1)

@@ -43,12 +43,12 @@ private final class MemoryNode: RecordKeeping, UserStore {
 
     var users: [User] { UserIndex(map).sortedUsers }
     func user(named name: String) -> User? { users.first { $0.name == name } }
-    func hasRevokedUser(named name: String) -> Bool { UserIndex(map).endings[name] != nil }
+    func hasRevokedUser(named name: String) -> Bool { UserIndex(map).tombstones[name] != nil }
     func status(of user: User) -> UserStatus { UserStatus(user: user, blocked: nil, online: [], lastSeen: nil) }
     func rules(admitting user: User) -> [String] { [] }
     func isKept(in folder: String) -> Bool { true }
     func whenCurrent(_ run: @escaping () -> Void) { run() }
-    func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) { write(UserIndex(map).ending(name, at: 1), done: done) }
+    func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) { write(UserIndex(map).tombstone(name, at: 1), done: done) }
 
     func change(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal) {
         let user = user(named: name) ?? User(id: 1, name: name, created: 1)

@@ -60,7 +60,7 @@ private func key(_ name: String) -> RecordKey { RecordKey(RecordKind("test"), na
         #expect(try FileContents.readFile(path, bytesMax: 1 << 30).count < 2 << 20)
     }
 
-    @Test func onlyAnEndingAppliesWithoutADisk() throws {
+    @Test func onlyATombstoneAppliesWithoutADisk() throws {
         try FileManager.default.removeItem(atPath: folder)
         #expect(try write(.set(key("ada"), [])).refusal != nil && store.map.isEmpty)
         let outcome = try write(.end(key("bob")))
@@ -93,7 +93,7 @@ private func key(_ name: String) -> RecordKey { RecordKey(RecordKind("test"), na
         #expect(try FileContents.readFile(path, bytesMax: 100) == bytes)
     }
 
-    @Test func anEndingNamesTheNodesThatAreTooOld() throws {
+    @Test func aTombstoneNamesTheNodesThatAreTooOld() throws {
         var node = GossipNode(id: "old", incarnation: 1, address: GossipAddress("192.0.2.1:8003"), status: .active)
         node.version = "0.10.0+unattended+claims"
         store.syncState.roster = Roster(own: "own", records: [:], gossip: ["old": node]) { _ in false }

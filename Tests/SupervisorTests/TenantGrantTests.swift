@@ -68,11 +68,11 @@ import Testing
     @Test func endedSessionsOutlastTheirUserButNotTheLongestSession() throws {
         try invite("ada", id: 1, reach: [], email: "ada@example.com")
         try invite("bob", id: 2, reach: [], email: "bob@example.com")
-        try write(index.ending("ada", at: 7_000))
+        try write(index.tombstone("ada", at: 7_000))
         #expect(index.leftovers(of: 1).isEmpty)
         #expect(UserIndex(map).endedSessions.values.map(\.until) == [7])
 
-        try write(index.ending("bob", at: 91 * 86_400_000))
+        try write(index.tombstone("bob", at: 91 * 86_400_000))
         #expect(index.endedSessions.values.map(\.email) == ["bob@example.com"])
     }
 }

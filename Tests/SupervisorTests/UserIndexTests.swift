@@ -61,7 +61,7 @@ private struct Side {
         try left.invite("ada", id: 2)
         try left.change("ada") { $0.hosts = ["shop.test"] }
         right.take(left.map.all)
-        try left.write(left.index.ending("ada", at: 5))
+        try left.write(left.index.tombstone("ada", at: 5))
         #expect(left.map.count == count && left.index.isRevoked(Revocation(.id, "ada-2")))
 
         var grant = UserChange()
@@ -102,7 +102,7 @@ private struct Side {
         try left.change("bob") { ($0.reach, $0.endpointsMax, $0.isSuspended, $0.hosts) = (["eve-db"], 2, true, ["shop.test"]) }
         try right.change("bob") { ($0.reach, $0.endpointsMax) = (["db", "eve-db", "pump-*"], 5) }
         try right.change("ada") { $0.hosts = ["shop.test"] }
-        try left.write(left.index.ending("eve", at: 9))
+        try left.write(left.index.tombstone("eve", at: 9))
         try right.write([OwnerRecords.add(User.Invite(id: "eve-late", expiry: nil, isOldKind: true), to: 2)])
         let all = (left.map.all + right.map.all).sorted { $0.key < $1.key }
         for start in all.indices {
@@ -133,10 +133,10 @@ private struct Side {
         }
     }
 
-    @Test func anEndingCoversTheEarlierInvitesOfALateNode() throws {
+    @Test func aTombstoneCoversTheEarlierInvitesOfALateNode() throws {
         var (early, late) = (Side(name: "early"), Side(name: "late"))
         try early.read("[]", ["ada": .init(ids: ["ada-1"], modified: 10), "bob": .init(ids: ["bob-1"], modified: 10)])
-        for name in ["ada", "bob"] { try early.write(early.index.ending(name, at: 100)) }
+        for name in ["ada", "bob"] { try early.write(early.index.tombstone(name, at: 100)) }
         late.take(early.map.all)
         try late.read("[]", ["ada": .init(ids: ["ada-2"], modified: 20), "bob": .init(ids: ["bob-2"], modified: 200)])
         #expect(Set(late.index.revoked.map(\.value)) == ["ada-1", "ada-2", "bob-1"] && late["bob"]?.invites.map(\.id) == ["bob-2"])

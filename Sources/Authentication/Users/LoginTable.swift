@@ -13,7 +13,7 @@ public struct LoginTable: Sendable {
     /// Both sides of a partition may have given out one address.
     private var holders: [String: [Holder]] = [:]
     /// In seconds since 1970.
-    private var endings: [String: UInt64] = [:]
+    private var sessionEnds: [String: UInt64] = [:]
 
     public init() {}
 
@@ -29,13 +29,13 @@ public struct LoginTable: Sendable {
     }
 
     /// Ends the address's sessions that began until that second.
-    public mutating func endSessions(of email: String, until second: UInt64) { endings[email] = max(endings[email] ?? 0, second) }
+    public mutating func endSessions(of email: String, until second: UInt64) { sessionEnds[email] = max(sessionEnds[email] ?? 0, second) }
 
-    public var hasEndings: Bool { !endings.isEmpty }
+    public var hasSessionEnds: Bool { !sessionEnds.isEmpty }
 
     public func hasEndedSession(of email: String, began second: UInt64) -> Bool {
-        guard let ending = endings[email] else { return false }
-        return second <= ending
+        guard let end = sessionEnds[email] else { return false }
+        return second <= end
     }
 
     /// The name of the address's only user, if an invite of that user would open the endpoint now.

@@ -9,9 +9,9 @@ package enum EmptyAllowLists {
     /// An allow list that no client matches.
     package static let nobody = ["0.0.0.0/32"]
 
-    private static let endings = ["access.allow", ".allow_ip", ".allow_email", ".allow_domain"]
+    private static let suffixes = ["access.allow", ".allow_ip", ".allow_email", ".allow_domain"]
 
-    static func isAllowList(_ path: String) -> Bool { endings.contains(where: path.hasSuffix) }
+    static func isAllowList(_ path: String) -> Bool { suffixes.contains(where: path.hasSuffix) }
 
     /// `nullRemoves`: the file changes stored settings, and the word `null` removes a key from them.
     package static func mistakes(in root: YAMLNode, fileName: String, nullRemoves: Bool = false) -> [ToleratedError] {

@@ -73,7 +73,7 @@ final class NodeEndpointDirectory: EndpointDirectory {
         let users = owners.index.users(named: word)
         if users.contains(where: \.isSuspended) { return .suspended }
         // Later, the operator or a fleet may use the name.
-        let hasJustEnded = owners.index.endings[word].map { $0.time / 1_000 + 120 > StateFolder.now } ?? false
+        let hasJustEnded = owners.index.tombstones[word].map { $0.time / 1_000 + 120 > StateFolder.now } ?? false
         return users.isEmpty && hasJustEnded ? .revoked : nil
     }
 

@@ -125,7 +125,7 @@ final class ChannelEnd: ChannelDelegate, DrainableConnection, @unchecked Sendabl
         return end
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
     @LoopActor
     func finish() async {

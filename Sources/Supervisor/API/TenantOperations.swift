@@ -323,9 +323,9 @@ struct TenantOperations: OperationSource {
     private func remove(_ call: Call<NoInput, DoneDocument>) throws {
         let found = stored(call.name)
         try call.checkConditions(revision: try (found.first ?? changeable(call)).revision)
-        var changes = found.flatMap(\.ending)
+        var changes = found.flatMap(\.tombstone)
         if let adopted = found.first(where: { $0.adoptedFileID != nil }), inFile(call.name) == nil {
-            changes.append(TenantAdoption.ending(of: adopted))
+            changes.append(TenantAdoption.tombstone(of: adopted))
         }
         records.write(changes) { outcome in
             store.whenApplied {

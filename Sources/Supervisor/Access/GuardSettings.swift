@@ -12,9 +12,9 @@ enum GuardSettings {
     ]
     private static let sections = closingAllEndpoints + ["admin.auth", "proxy.refuse_http_to_tcp"]
     /// These also occur in each of `proxy.ports`, and in a tenant's settings.
-    private static let endings = ["access.allow", "access.deny", "tls.client_cas", ".tenants"]
+    private static let suffixes = ["access.allow", "access.deny", "tls.client_cas", ".tenants"]
 
-    static func contains(_ key: String) -> Bool { SettingValues.isKey(key, in: sections) || endings.contains(where: key.hasSuffix) }
+    static func contains(_ key: String) -> Bool { SettingValues.isKey(key, in: sections) || suffixes.contains(where: key.hasSuffix) }
 
     /// Warnings about the changed guards that `LostGuards` does not list, because they concern no single endpoint.
     static func warnings(from old: ServerConfig, to new: ServerConfig) -> [String] {

@@ -270,10 +270,10 @@ final class NodeInviter: NodeFeature, OperationSource {
             disconnects.carryOut(order)
             parts.audit.note(AuditEntry(action: "keys.replace", object: config.server.domain), by: turn.caller)
             // The other machine has seen the admin keys in use, and could make its own.
-            let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
+            let tombstones = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
             answer.tenants = parts.records.records(of: .tenant).count { !$0.isEnded }
             let removals = parts.records.roster.others.map { RecordChange.delete($0.key) }
-            parts.records.write([.set(Self.digestKey, keyDigest)] + endings + removals, isBestEffort: true) { [disconnects] outcome in
+            parts.records.write([.set(Self.digestKey, keyDigest)] + tombstones + removals, isBestEffort: true) { [disconnects] outcome in
                 if let reason = outcome.refusal?.description ?? outcome.storageFailure {
                     return turn.fail("cannot revoke the admin keys: \(reason); run the command again")
                 }

@@ -88,7 +88,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func user(named name: String) -> User? { table.index.users(named: name).first }
 
-    func hasRevokedUser(named name: String) -> Bool { table.index.endings[name] != nil }
+    func hasRevokedUser(named name: String) -> Bool { table.index.tombstones[name] != nil }
 
     func rules(admitting user: User) -> [String] {
         guard let domain = EmailList.domain(of: user.email) else { return [] }
@@ -209,7 +209,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func end(_ name: String, _ done: @escaping Done) throws(Refusal) {
         _ = try existing(name)
-        try write(table.index.ending(name, at: now), done)
+        try write(table.index.tombstone(name, at: now), done)
     }
 
     func revoke(_ entry: Revocation, _ done: @escaping Done) throws(Refusal) {
@@ -251,14 +251,14 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     /// A setting, tunnel or claim that a new user of this name would get.
     private func use(of name: String) -> String? {
         // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
-        let guarded = table.index.endings[name] == nil ? table.named.guards[name] : nil
+        let guarded = table.index.tombstones[name] == nil ? table.named.guards[name] : nil
         return table.named.references[.user(name)] ?? guarded ?? Inheritance(table.index, table.named).ofUser(name) ?? currentUse(of: name)
     }
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.
     private func currentUse(of name: String) -> String? {
         // They may also be those of a user who has just been revoked.
-        guard table.index.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
+        guard table.index.tombstones[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
         if let endpoint = presence.endpoints(startingWith: name).first { return "an agent serves \"\(VisibleText.escaping(endpoint))\"" }
         return claimKeeper.permitted.first { OwnerName.firstWord(of: $0.endpoint.text) == name }.map {
             "\"\(VisibleText.escaping($0.endpoint.text))\" has claimed \($0.name.phrase), which piko server release frees"

@@ -118,7 +118,7 @@ final class ReferenceLedger: NodeFeature {
             // The first user of a name may have its exemption.
             return table.named.references[reference.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
         }
-        // Some stored endings have only the name of the removed tenant.
+        // Some stored tombstones have only the name of the removed tenant.
         return !hasCaughtUp && tenants.stored.hasEnded(tenant) ? .tenant(id: "ended", keys: "") : .anyone
     }
 

@@ -147,9 +147,9 @@ final class RecordStore: ReplicaHost {
     }
 
     /// Makes all the changes or none. Reads see them when this returns. `done` may run at once.
-    /// A write that has an ending or `isBestEffort` applies despite `refusal` and despite a failing disk.
+    /// A write that has a tombstone or `isBestEffort` applies despite `refusal` and despite a failing disk.
     func write(_ changes: [RecordChange], isBestEffort: Bool = false, done: @escaping (WriteOutcome) -> Void = { _ in }) {
-        let isKept = isBestEffort || changes.contains(where: \.isEnding)
+        let isKept = isBestEffort || changes.contains(where: \.isTombstone)
         let finish = { [self, syncState] (outcome: WriteOutcome) in
             var outcome = outcome
             openWrites -= 1

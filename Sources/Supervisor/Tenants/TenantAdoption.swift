@@ -21,7 +21,7 @@ enum TenantAdoption {
     }
 
     /// Gives later files of the name another ID, so that the adopted tenant's listed devices and totals end with it.
-    static func ending(of tenant: StoredTenant) -> RecordChange {
+    static func tombstone(of tenant: StoredTenant) -> RecordChange {
         .set(RecordKey(.tenantFileID, tenant.name), Array((RecordMap.fileIDPrefix + tenant.id).utf8))
     }
 

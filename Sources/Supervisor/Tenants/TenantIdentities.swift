@@ -183,7 +183,7 @@ struct TenantIdentities {
     /// The records for a new stored tenant, which may follow one from a file.
     static func arrival(of tenant: TenantConfig, in map: RecordMap) -> [RecordChange] {
         guard let former = Former.named(tenant.id, in: map), former.wasFile, former.keys != keys(of: tenant) else { return [] }
-        return TenantKeyHistory(of: tenant.id, in: map).ending(former.keys, for: keys(of: tenant))
+        return TenantKeyHistory(of: tenant.id, in: map).tombstone(former.keys, for: keys(of: tenant))
     }
 
     /// The same for files that hide another tenant. That one may still be in effect at other nodes, so no record tells of it.
@@ -248,8 +248,8 @@ struct TenantIdentities {
         guard former.wasFile, let holder, holder.source == .file else { return [] }
         let id = Self.fileID(of: holder, after: former)
         if map.id(of: holder) == id { return [] }
-        let ending = TenantKeyHistory(of: holder.id, in: map).ending(former.keys, for: Self.keys(of: holder))
-        return [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8))] + ending
+        let tombstone = TenantKeyHistory(of: holder.id, in: map).tombstone(former.keys, for: Self.keys(of: holder))
+        return [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8))] + tombstone
     }
 
     /// Every node derives the same one. The former keys alone would repeat an ID if their tenant had returned in between.

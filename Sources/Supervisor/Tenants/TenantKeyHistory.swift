@@ -38,7 +38,7 @@ struct TenantKeyHistory {
     }
 
     /// Another tenant has got the name.
-    func ending(_ keys: String, for successor: String) -> [RecordChange] {
+    func tombstone(_ keys: String, for successor: String) -> [RecordChange] {
         let added = (map.list(replaced) + [keys]).filter { !hasEnded($0) }
         let all = (map.list(ended) + added).filter { $0 != successor }
         return [.list(ended, all.suffix(Self.keysMax)), .delete(replaced)]

@@ -1,6 +1,6 @@
 // The tenants that the cluster keeps as records. Does no I/O.
 //
-// A record's name is the tenant's random ID, so an ending is final and the tenant's name can be used again. A suspension and each
+// A record's name is the tenant's random ID, so a tombstone is final and the tenant's name can be used again. A suspension and each
 // changed field are records of their own, so a concurrent change of another field can't undo them.
 
 import PikoBase
@@ -63,8 +63,8 @@ struct StoredTenant {
         return document.changes(for: patch) + [copy]
     }
 
-    /// The ending keeps only the name.
-    var ending: [RecordChange] { [.end(key, note: Array(name.utf8)), .delete(suspensionKey)] + (overrides?.removal ?? []) }
+    /// The tombstone keeps only the name.
+    var tombstone: [RecordChange] { [.end(key, note: Array(name.utf8)), .delete(suspensionKey)] + (overrides?.removal ?? []) }
 
     /// The lists of rules that several nodes gave it at once.
     var conflictingRules: [GuardList] {
@@ -149,7 +149,7 @@ struct TenantRecords {
         contested.remove(id)
         untidy.remove(id)
         let record = map[RecordKey(.tenant, id)]
-        if let name = record?.ending {
+        if let name = record?.tombstone {
             endedTags[String(decoding: name, as: UTF8.self), default: []].insert(TenantClaimTags.tag(of: id))
             if leftovers(of: id, map).isEmpty { fieldKeys[id] = nil } else { untidy.insert(id) }
         }

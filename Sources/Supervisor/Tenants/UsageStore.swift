@@ -124,9 +124,9 @@ struct UsageOwners {
     /// A removed tenant's totals stay under its name until another tenant takes it.
     init(_ tenants: [TenantConfig], _ records: RecordMap, after earlier: UsageOwners?) {
         for record in records.records(of: .tenant).filter(\.isEnded).sorted(by: { $0.stamp < $1.stamp }) {
-            owners[String(decoding: record.ending ?? [], as: UTF8.self)] = record.key.name
+            owners[String(decoding: record.tombstone ?? [], as: UTF8.self)] = record.key.name
         }
-        // A removed file leaves no ending.
+        // A removed file leaves no tombstone.
         for (name, owner) in earlier?.owners ?? [:] where owner.isEmpty || owner.hasPrefix(RecordMap.fileIDPrefix) { owners[name] = owner }
         for tenant in tenants { owners[tenant.id] = records.id(of: tenant) }
     }

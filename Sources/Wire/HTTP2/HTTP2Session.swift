@@ -253,7 +253,7 @@ public final class HTTP2Session {
         output.append("finished")
     }
 
-    // MARK: Ending
+    // MARK: Closing
 
     /// Starts a graceful end. Requests that are on their way are still served (RFC 9113 section 6.8).
     public func goAway() {

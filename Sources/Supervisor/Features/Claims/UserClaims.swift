@@ -30,6 +30,6 @@ struct UserClaims {
         guard let name = OwnerName.firstWord(of: claim.endpoint.text) else { return false }
         if owners.ended.contains(claim.holder) { return true }
         if let user = owners.users[claim.holder] { return owners.blocker(of: user) != nil }
-        return owners.endings[name].map { claim.granted <= $0.time && isByName(claim, name) } ?? false
+        return owners.tombstones[name].map { claim.granted <= $0.time && isByName(claim, name) } ?? false
     }
 }

@@ -7,7 +7,7 @@ import PikoOwners
 import PikoRecords
 import PikoServerSettings
 
-/// Reads the tenants in effect and their endings.
+/// Reads the tenants in effect and their tombstones.
 final class DeviceOwners {
     private let lifecycle: Lifecycle
     private let records: RecordStore
@@ -78,7 +78,7 @@ final class DeviceOwners {
 
     /// The names of the ended tenants among these records.
     func endedNames(_ keys: [RecordKey]) -> Set<Substring> {
-        Set(keys.filter { $0.kind == .tenant }.compactMap { records[$0]?.ending }.map { Substring(decoding: $0, as: UTF8.self) })
+        Set(keys.filter { $0.kind == .tenant }.compactMap { records[$0]?.tombstone }.map { Substring(decoding: $0, as: UTF8.self) })
             .union(keys.filter { $0.kind == .tenantFileID }.map { $0.name[...] })
     }
 

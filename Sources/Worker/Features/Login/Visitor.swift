@@ -39,7 +39,7 @@ final class Visitor {
 
     /// Whether a user with this address was revoked or reset after the login.
     func hasEnded(in users: UserDirectory) -> Bool {
-        guard users.logins.hasEndings, let login else { return false }
+        guard users.logins.hasSessionEnds, let login else { return false }
         return users.logins.hasEndedSession(of: address, began: login.began)
     }
 
