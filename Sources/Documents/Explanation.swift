@@ -4,12 +4,12 @@ package import PikoBase
 import PikoConfig
 package import PikoServerSettings
 
-extension WayAddress.Kind: FieldWord {}
-extension WayAddress.Scheme: FieldWord {}
+extension EndpointAddress.Kind: FieldWord {}
+extension EndpointAddress.Scheme: FieldWord {}
 
 /// What the supervisor asks a worker for `piko explain`.
 package struct ExplainQuestion: Document {
-    package typealias Scheme = WayAddress.Scheme
+    package typealias Scheme = EndpointAddress.Scheme
 
     package var scheme = Scheme.https
     package var host = ""
@@ -91,7 +91,7 @@ package struct WayVerdict: Document {
         summary = "Nobody has access at this address: \(refusal)."
     }
 
-    package init(_ way: WayIn) {
+    package init(_ way: EntryPoint) {
         self = way.closure.map { WayVerdict(refusal: $0.rawValue) } ?? WayVerdict()
         guards = way.guards.entries.map { RuleDocument($0.rule, from: $0.source, tenant: $0.tenant) }
         needsToken = way.guards.needsToken
@@ -134,13 +134,13 @@ package struct WayDocument: Document {
     }
 
     package var address = ""
-    package var way = WayAddress.Kind.name
+    package var way = EndpointAddress.Kind.name
     package var state = State.open
     package var verdict = WayVerdict()
 
     package init() {}
 
-    package init(_ way: WayIn) {
+    package init(_ way: EntryPoint) {
         address = way.address.text
         self.way = way.address.kind
         verdict = WayVerdict(way)
@@ -161,7 +161,7 @@ package struct Explanation: Document {
     package var url = ""
     package var owner = OwnerFields()
     package var endpoint: String?
-    package var way: WayAddress.Kind?
+    package var way: EndpointAddress.Kind?
     package var agents = 0
     package var agentGuards: [String] = []
     /// Of the URL's way, or of the endpoint's easiest one.
@@ -205,7 +205,7 @@ package struct Explanation: Document {
 package struct ResolvedURL: Document {
     package var explanation = Explanation()
     /// Nil if it leads nowhere.
-    package var scheme: WayAddress.Scheme?
+    package var scheme: EndpointAddress.Scheme?
     package var host = ""
     package var isExtraPort = false
 

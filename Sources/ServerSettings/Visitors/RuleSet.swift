@@ -1,4 +1,4 @@
-// Chooses the rules of an endpoint from all lists. Workers enforce the result, and `WaysIn` describes it. Pure.
+// Chooses the rules of an endpoint from all lists. Workers enforce the result, and `Exposure` describes it. Pure.
 
 import PikoConfig
 

@@ -1,4 +1,4 @@
-// What decides who reaches the cluster's endpoints, now or after a change. It gathers the facts for `WaysIn`. Does no I/O.
+// What decides who reaches the cluster's endpoints, now or after a change. It gathers the facts for `Exposure`. Does no I/O.
 
 import PikoBase
 import PikoConfig
@@ -82,8 +82,8 @@ final class AccessMap {
         return (listed, rules.preferences(for: names, among: listed))
     }
 
-    func ways(to endpoint: EndpointFacts) -> WaysIn {
-        WaysIn(endpoint, proxy: config.proxy, owners: owners, providers: config.rules.providers.map(\.id))
+    func exposure(of endpoint: EndpointFacts) -> Exposure {
+        Exposure(endpoint, proxy: config.proxy, owners: owners, providers: config.rules.providers.map(\.id))
     }
 
     private func makeRules() -> RuleSet<PlainRule> {

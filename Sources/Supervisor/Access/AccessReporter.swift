@@ -36,12 +36,12 @@ final class AccessReporter {
         }
 
         func compare(_ name: String) {
-            func ways(in map: AccessMap) -> [WayIn] { map.ways(to: map.facts(of: name, before.offers)).all }
-            let old = ways(in: before.map)
-            let new = ways(in: after)
+            func entries(in map: AccessMap) -> [EntryPoint] { map.exposure(of: map.facts(of: name, before.offers)).all }
+            let old = entries(in: before.map)
+            let new = entries(in: after)
             let effects = comparison.effects(from: old, to: new)
             let getsGuard = effects.keys.contains { [.needsToken, .needsLogin, .narrowed].contains($0) }
-            if getsGuard { tally.countWaysLeftOpen(to: name, before: old, after: new) }
+            if getsGuard { tally.countEntriesLeftOpen(to: name, before: old, after: new) }
             tally.count(name, of: before.map.owners.owner(ofEndpoint: name), effects)
         }
     }

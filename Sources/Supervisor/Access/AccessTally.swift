@@ -12,7 +12,7 @@ struct AccessTally {
     /// For each kind of owner, so that many users hide no tenant.
     private static let ownersMax = 8
 
-    mutating func count(_ endpoint: String, of owner: OwnerName, _ effects: [AccessEffect: WayAddress]) {
+    mutating func count(_ endpoint: String, of owner: OwnerName, _ effects: [AccessEffect: EndpointAddress]) {
         for (effect, address) in effects {
             var affected = counts[effect]?[owner] ?? AffectedOwner()
             affected.owner = OwnerFields(of: owner)
@@ -24,11 +24,11 @@ struct AccessTally {
     }
 
     /// For an endpoint that gets a guard.
-    mutating func countWaysLeftOpen(to endpoint: String, before: [WayIn], after: [WayIn]) {
-        for way in after where way.closure == nil && way.guards.barriers.isEmpty && before.contains(way) {
+    mutating func countEntriesLeftOpen(to endpoint: String, before: [EntryPoint], after: [EntryPoint]) {
+        for entry in after where entry.closure == nil && entry.guards.barriers.isEmpty && before.contains(entry) {
             var open = OpenWay()
             open.endpoint = endpoint
-            open.address = way.address.text
+            open.address = entry.address.text
             stillOpenCount += 1
             stillOpen = Array((stillOpen + [open]).sorted { $0.endpoint < $1.endpoint }.prefix(Self.examplesMax))
         }

@@ -1,4 +1,4 @@
-// /api/v1/explain: an endpoint's ways in. For a URL, a worker first finds the endpoint with the code that routes requests.
+// /api/v1/explain: an endpoint's entry points. For a URL, a worker first finds the endpoint with the code that routes requests.
 
 import PikoBase
 import PikoConfig
@@ -117,8 +117,8 @@ struct ExplainOperation: OperationSource {
 
     private func describe(endpoint name: String) -> Explanation {
         let map = reporter.current
-        let ways = waysIn(to: name, in: map)
-        let all = ways.all
+        let exposure = self.exposure(of: name, in: map)
+        let all = exposure.all
         var answer = Explanation()
         answer.endpoint = name
         answer.owner = OwnerFields(of: map.owners.owner(ofEndpoint: name))
@@ -127,7 +127,7 @@ struct ExplainOperation: OperationSource {
         if answer.agents == 0 { answer.notes.append("No agent is connected. This is the access with an HTTP agent.") }
         guard let easiest = all.easiest else { return answer }
         answer.way = easiest.address.kind
-        add(easiest, of: ways, to: &answer)
+        add(easiest, of: exposure, to: &answer)
         return answer
     }
 
@@ -135,38 +135,38 @@ struct ExplainOperation: OperationSource {
         var answer = resolved.explanation
         answer.agents = answer.endpoint.map(agents) ?? 0
         guard let name = answer.endpoint, let kind = answer.way, let scheme = resolved.scheme else { return answer }
-        var address = WayAddress(kind, scheme, host: resolved.host, port: port)
+        var address = EndpointAddress(kind, scheme, host: resolved.host, port: port)
         address.isExtraPort = resolved.isExtraPort
-        let ways = waysIn(to: name, in: reporter.current)
-        let way = ways.way(at: address)
-        answer.ways = [WayDocument(way)]
-        add(way, of: ways, to: &answer)
+        let exposure = self.exposure(of: name, in: reporter.current)
+        let entry = exposure.entry(at: address)
+        answer.ways = [WayDocument(entry)]
+        add(entry, of: exposure, to: &answer)
         return answer
     }
 
-    private func add(_ way: WayIn, of ways: WaysIn, to answer: inout Explanation) {
-        answer.verdict = WayVerdict(way)
-        if let note = reporter.current.limitsNote(of: ways.endpoint.name) { answer.notes.append(note) }
-        if way.closure == .closedTenant || way.closure == .closedUser {
+    private func add(_ entry: EntryPoint, of exposure: Exposure, to answer: inout Explanation) {
+        answer.verdict = WayVerdict(entry)
+        if let note = reporter.current.limitsNote(of: exposure.endpoint.name) { answer.notes.append(note) }
+        if entry.closure == .closedTenant || entry.closure == .closedUser {
             answer.notes.append("It would get what another owner of its name had; see piko server status problems.")
         }
-        if way.guards.needsToken, ways.endpoint.tenant?.isPublic == true {
+        if entry.guards.needsToken, exposure.endpoint.tenant?.isPublic == true {
             answer.notes.append("A public tenant has no tokens for clients, so only the operator's own tokens and users with reach pass.")
         }
-        guard let easiest = ways.all.easiest, easiest.closure == nil else {
-            if let closure = way.closure { answer.refuse(closure.rawValue) }
+        guard let easiest = exposure.all.easiest, easiest.closure == nil else {
+            if let closure = entry.closure { answer.refuse(closure.rawValue) }
             return
         }
-        if way.closure != nil || easiest.guards.barriers.count < way.guards.barriers.count {
-            answer.notes.append("Visitors also come by \(easiest.address.text); see piko explain \(ways.endpoint.name).")
+        if entry.closure != nil || easiest.guards.barriers.count < entry.guards.barriers.count {
+            answer.notes.append("Visitors also come by \(easiest.address.text); see piko explain \(exposure.endpoint.name).")
         }
     }
 
-    private func waysIn(to name: String, in map: AccessMap) -> WaysIn {
+    private func exposure(of name: String, in map: AccessMap) -> Exposure {
         var facts = map.facts(of: name, reporter.offers())
         if agents(of: name) == 0, facts.kind == .http { facts.kind = nil }
         facts.sharesName = similar(to: NameSearch.ownName(name)).contains { $0 != name }
-        return map.ways(to: facts)
+        return map.exposure(of: facts)
     }
 
     /// The connected endpoints that a host with this name could mean.

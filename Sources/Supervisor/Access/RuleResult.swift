@@ -4,11 +4,11 @@ import PikoBase
 import PikoDocuments
 import PikoServerSettings
 
-/// Asks `WaysIn` about a few endpoints of the rule.
+/// Asks `Exposure` about a few endpoints of the rule.
 struct RuleResult {
     private let rule: EndpointRule
     private let map: AccessMap
-    private let ways: [(endpoint: String, easiest: WayIn)]
+    private let entries: [(endpoint: String, easiest: EntryPoint)]
 
     private static let examplesMax = 16
 
@@ -23,23 +23,23 @@ struct RuleResult {
         let connected = firstFew(ofTenants: false) + (added.options.contains(.withoutTenant) ? [] : firstFew(ofTenants: true))
         let isOfflineName = connected.isEmpty && !rule.match.contains("*")
         let examples = isOfflineName ? [rule.match] : connected
-        ways = examples.compactMap { name in
+        entries = examples.compactMap { name in
             var facts = map.facts(of: name, before.offers)
             if isOfflineName { facts.kind = nil }
-            return map.ways(to: facts).all.easiest.map { (name, $0) }
+            return map.exposure(of: facts).all.easiest.map { (name, $0) }
         }
     }
 
     /// For the first of them.
     var sentence: String? {
-        guard let (endpoint, way) = ways.first else { return nil }
-        return (["\(endpoint):", WayVerdict(way).summary] + [map.limitsNote(of: endpoint)].compactMap(\.self)).joined(separator: " ")
+        guard let (endpoint, entry) = entries.first else { return nil }
+        return (["\(endpoint):", WayVerdict(entry).summary] + [map.limitsNote(of: endpoint)].compactMap(\.self)).joined(separator: " ")
     }
 
     /// Set if the rule asks for a login where no browser gets that far.
     var warning: String? {
         guard rule.hasLogin, !rule.requiresToken else { return nil }
-        guard let endpoint = ways.first(where: { $0.easiest.guards.needsToken && !$0.easiest.guards.acceptsUsers })?.endpoint else {
+        guard let endpoint = entries.first(where: { $0.easiest.guards.needsToken && !$0.easiest.guards.acceptsUsers })?.endpoint else {
             return nil
         }
         return "\(endpoint) also needs a token, which browsers can't send; to accept a user's login in its place, add --token-or-user"

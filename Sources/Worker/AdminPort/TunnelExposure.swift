@@ -1,4 +1,4 @@
-// The `WaysIn` of one tunnel, with its certificates and its agent's own guards.
+// The `Exposure` of one tunnel, with its certificates and its agent's own guards.
 
 import PikoAuthentication
 import PikoBase
@@ -12,7 +12,7 @@ import PikoServerSettings
 struct TunnelExposure {
     private let proxy: ProxyPort
     private let offer: EndpointOffer
-    private let ways: [WayIn]
+    private let entries: [EntryPoint]
 
     init?(_ endpoint: Endpoint, offer: EndpointOffer?, _ connections: ConnectionTable) {
         guard let proxy = connections.ports[ListenerKind.proxy.place] as? ProxyPort else { return nil }
@@ -25,11 +25,11 @@ struct TunnelExposure {
         facts.routes = proxy.hosts.routes(to: endpoint)
         facts.tenant = proxy.authentications.tenants.named(NameSearch.tenant(endpoint.name))?.visitorAccess
         facts.rules = visitors.rules(of: endpoint.name)
-        ways = WaysIn(facts, proxy: proxy.config, owners: proxy.hosts.places.map, providers: visitors.providers).all
+        entries = Exposure(facts, proxy: proxy.config, owners: proxy.hosts.places.map, providers: visitors.providers).all
     }
 
     func members(of tunnel: Tunnel) -> [JSONMember] {
-        let barriers = ways.easiest?.guards.barriers ?? []
+        let barriers = entries.easiest?.guards.barriers ?? []
         return JSONValue(fields: [
             "kind": .string(kind.rawValue), "subject": .string(tunnel.token.subject), "addresses": .array(addresses.map(describe)),
             "guards": JSONValue(strings: Set(barriers.map(\.rawValue) + offer.guards.map(\.rawValue)).sorted()),
@@ -37,7 +37,7 @@ struct TunnelExposure {
     }
 
     /// The first address of a TLS endpoint at which a client needs no token.
-    var publicTLSURL: String? { ways.first { $0.closure == nil && $0.address.isRaw && !$0.address.host.isEmpty }?.address.url }
+    var publicTLSURL: String? { entries.first { $0.closure == nil && $0.address.isRaw && !$0.address.host.isEmpty }?.address.url }
 
     /// The URLs of the TCP and UDP ports that lead to an endpoint. No client needs a token there.
     static func publicPorts(of endpoint: Endpoint, kind: EndpointKind?, claims: [ClaimName], _ connections: ConnectionTable) -> [String] {
@@ -45,21 +45,21 @@ struct TunnelExposure {
         let ports = (connections.ports[ListenerKind.proxy.place] as? ProxyPort)?.config.ports ?? []
         guard claimed != nil || ports.contains(where: { $0.endpointID == endpoint.name }) else { return [] }
         let offer = EndpointOffer(kind: kind, port: claimed.map(PortWish.number))
-        let ways = TunnelExposure(endpoint, offer: offer, connections)?.ways ?? []
-        return ways.filter { $0.closure == nil && [.tcp, .udp].contains($0.address.scheme) }.map(\.address.text)
+        let entries = TunnelExposure(endpoint, offer: offer, connections)?.entries ?? []
+        return entries.filter { $0.closure == nil && [.tcp, .udp].contains($0.address.scheme) }.map(\.address.text)
     }
 
-    var needsToken: Bool { ways.preferringUsable.allSatisfy(\.guards.needsToken) }
+    var needsToken: Bool { entries.preferringUsable.allSatisfy(\.guards.needsToken) }
 
     private var kind: EndpointKind { offer.kind ?? .http }
 
     /// Those that are meant for its kind of service.
-    private var addresses: [WayAddress] {
-        let own = ways.preferringUsable.map(\.address).filter { $0.url != nil && $0.kind != .inference }
+    private var addresses: [EndpointAddress] {
+        let own = entries.preferringUsable.map(\.address).filter { $0.url != nil && $0.kind != .inference }
         return kind == .http ? own : own.filter(\.isRaw)
     }
 
-    private func describe(_ address: WayAddress) -> JSONValue {
+    private func describe(_ address: EndpointAddress) -> JSONValue {
         let json = JSONValue(fields: ["url": .string(address.text)])
         if address.isRaw { return json }
         let tls = proxy.entrances.tls

@@ -1,7 +1,7 @@
 // The checks that every request of the proxy port passes before it is routed. One cursor walks one list. A phase passes the request on,
 // answers it, or waits. Only the end of the list makes an `Admitted`, and the router takes nothing else.
 //
-// To add a check, add a case to `Phase` and to the switches in `step` and `stillPasses`. Describe a guard in `WaysIn` too.
+// To add a check, add a case to `Phase` and to the switches in `step` and `stillPasses`. Describe a guard in `Exposure` too.
 
 import PikoAuthentication
 import PikoBase

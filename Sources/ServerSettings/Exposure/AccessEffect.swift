@@ -1,41 +1,41 @@
-// What a change does to the visitors of one endpoint: the difference between its ways in. Pure.
+// What a change does to the visitors of one endpoint: the difference between its entry points. Pure.
 
 /// One endpoint can have several. Those that let visitors in come first.
 package enum AccessEffect: String, CaseIterable, Sendable {
     /// Anyone gets in where strangers did not.
     case opened
-    /// A guard admits more visitors, or there is a new guarded way.
+    /// A guard admits more visitors, or there is a new guarded entry point.
     case widened
     case needsToken = "needs_token"
     case needsLogin = "needs_login"
     /// Any other guard admits fewer visitors.
     case narrowed
     case lostWay = "lost_way"
-    /// No way is left.
+    /// No entry point is left.
     case closed
 }
 
-/// Compares the ways of many endpoints.
+/// Compares the entry points of many endpoints.
 package struct WayComparison {
-    /// Most ways have the same guards, and long address lists are slow to compare.
-    private var known: [(before: WayGuards, after: WayGuards, effects: [AccessEffect])] = []
+    /// Most entry points have the same guards, and long address lists are slow to compare.
+    private var known: [(before: EntryGuards, after: EntryGuards, effects: [AccessEffect])] = []
 
     private static let knownMax = 16
 
     package init() {}
 
     /// Each effect comes with the first address that shows it.
-    package mutating func effects(from before: [WayIn], to after: [WayIn]) -> [AccessEffect: WayAddress] {
+    package mutating func effects(from before: [EntryPoint], to after: [EntryPoint]) -> [AccessEffect: EndpointAddress] {
         if before == after { return [:] }
         let old = before.filter { $0.closure == nil }
         let new = after.filter { $0.closure == nil }
         if new.isEmpty { return old.isEmpty ? [:] : [.closed: old[0].address] }
 
         var left = Dictionary(old.map { (Self.identity(of: $0.address), $0.guards) }) { first, _ in first }
-        var found: [AccessEffect: WayAddress] = [:]
-        for way in new {
-            let former = left.removeValue(forKey: Self.identity(of: way.address))
-            for effect in compare(from: former, to: way.guards) where found[effect] == nil { found[effect] = way.address }
+        var found: [AccessEffect: EndpointAddress] = [:]
+        for entry in new {
+            let former = left.removeValue(forKey: Self.identity(of: entry.address))
+            for effect in compare(from: former, to: entry.guards) where found[effect] == nil { found[effect] = entry.address }
         }
         var lost = old.map(\.address).filter { left[Self.identity(of: $0)] != nil }
         // Every login ends `piko connect`, and opening a site restores it. Neither is news.
@@ -46,13 +46,13 @@ package struct WayComparison {
     }
 
     /// A TCP or UDP port is the same under any host name.
-    private static func identity(of address: WayAddress) -> String {
+    private static func identity(of address: EndpointAddress) -> String {
         var bare = address
         if address.scheme == .tcp || address.scheme == .udp { bare.host = "" }
         return bare.text
     }
 
-    private mutating func compare(from before: WayGuards?, to after: WayGuards) -> [AccessEffect] {
+    private mutating func compare(from before: EntryGuards?, to after: EntryGuards) -> [AccessEffect] {
         guard let before else { return [after.barriers.isEmpty ? .opened : .widened] }
         if before == after { return [] }
         if let same = known.last(where: { $0.before == before && $0.after == after }) { return same.effects }

@@ -1,10 +1,10 @@
-// One way in which visitors reach an endpoint, and what they need there.
+// One entry point through which visitors reach an endpoint, and what they need there.
 
 import PikoBase
 import PikoConfig
 
 /// An address of an endpoint.
-package struct WayAddress: Hashable, Sendable {
+package struct EndpointAddress: Hashable, Sendable {
     /// What chooses the endpoint.
     package enum Kind: String, CaseIterable, Sendable {
         case name, route, claim, port, inference, header, connect
@@ -33,7 +33,7 @@ package struct WayAddress: Hashable, Sendable {
     /// Whether the server reads no HTTP there, and so can ask for no token.
     package var isRaw: Bool { scheme != .http && scheme != .https }
 
-    /// Nil for the ways that work at any of the server's hosts.
+    /// Nil for the entry points that work at any of the server's hosts.
     package var url: String? {
         if kind == .header || kind == .connect { return nil }
         let isUsualPort = !isRaw && (port == 0 || port == (scheme == .https ? 443 : 80))
@@ -43,8 +43,8 @@ package struct WayAddress: Hashable, Sendable {
     package var text: String { url ?? (kind == .connect ? "piko connect" : "the x-piko-endpoint header") }
 }
 
-/// What a visitor must pass on one way.
-package struct WayGuards: Equatable, Sendable {
+/// What a visitor must pass at one entry point.
+package struct EntryGuards: Equatable, Sendable {
     /// A rule, or the address lists of a port or a tenant.
     package struct Entry: Equatable, Sendable {
         package let rule: EndpointRule
@@ -88,7 +88,7 @@ package struct WayGuards: Equatable, Sendable {
     }
 
     /// Whether they refuse everybody whom the former ones refused. In doubt, they don't.
-    func keep(_ former: WayGuards) -> Bool {
+    func keep(_ former: EntryGuards) -> Bool {
         if former.needsToken, !needsToken { return false }
         if former.needsToken, !former.acceptsUsers, acceptsUsers { return false }
         if former.needsCertificate, !needsCertificate { return false }
@@ -112,7 +112,7 @@ package struct WayGuards: Equatable, Sendable {
     var admitNoAddress: Bool {
         let lists = entries.map(\.rule.access)
         if lists.contains(where: { $0.allow == EndpointRule.closed.access.allow || Self.namesEverybody($0.deny) }) { return true }
-        // A report asks this for each way of each endpoint, so it can't compare long lists.
+        // A report asks this for each entry point of each endpoint, so it can't compare long lists.
         let blocksMax = 16
         let short = lists.map(\.allow).filter { (1...blocksMax).contains($0.count) }
         guard short.count > 1 else { return false }
@@ -127,7 +127,7 @@ package struct WayGuards: Equatable, Sendable {
 }
 
 /// An address, and who gets in there.
-package struct WayIn: Equatable, Sendable {
+package struct EntryPoint: Equatable, Sendable {
     /// Why nobody gets in.
     package enum Closure: String, Sendable {
         case unknownTenant = "unknown tenant"
@@ -147,20 +147,20 @@ package struct WayIn: Equatable, Sendable {
         case claimedHost = "the operator's login or forward auth needs a route for this host"
     }
 
-    package let address: WayAddress
-    package let guards: WayGuards
+    package let address: EndpointAddress
+    package let guards: EntryGuards
     package let closure: Closure?
 }
 
-extension [WayIn] {
-    /// The ways that are not closed, or all if each one is.
-    package var preferringUsable: [WayIn] {
+extension [EntryPoint] {
+    /// The entry points that are not closed, or all if each one is.
+    package var preferringUsable: [EntryPoint] {
         let usable = filter { $0.closure == nil }
         return usable.isEmpty ? self : usable
     }
 
-    /// The first way that demands the least.
-    package var easiest: WayIn? {
+    /// The first entry point that demands the least.
+    package var easiest: EntryPoint? {
         preferringUsable.min { $0.guards.barriers.count < $1.guards.barriers.count }
     }
 }

@@ -1,4 +1,4 @@
-// All ways in to one endpoint: hosts, routes, ports, TLS by name and `piko connect`. Pure.
+// All entry points of one endpoint: hosts, routes, ports, TLS by name and `piko connect`. Pure.
 //
 // `piko explain`, the status page and the report of a change all ask here. This only describes. The workers' `RequestPhases` enforce,
 // and `script/soak owners` checks that both agree.
@@ -25,7 +25,7 @@ package struct EndpointFacts {
 }
 
 /// Lists an endpoint's addresses, and judges each.
-package struct WaysIn {
+package struct Exposure {
     package let endpoint: EndpointFacts
     private let proxy: ServerConfig.Proxy
     private let owners: OwnerMap
@@ -40,32 +40,32 @@ package struct WaysIn {
         demands = RuleDemands(endpoint.rules)
     }
 
-    package var all: [WayIn] {
-        WayAddresses(endpoint, proxy: proxy, owners: owners).all.map { address in
-            let way = self.way(at: address)
-            return leadsElsewhere(address) ? WayIn(address: address, guards: way.guards, closure: .otherEndpoint) : way
+    package var all: [EntryPoint] {
+        EndpointAddresses(endpoint, proxy: proxy, owners: owners).all.map { address in
+            let entry = self.entry(at: address)
+            return leadsElsewhere(address) ? EntryPoint(address: address, guards: entry.guards, closure: .otherEndpoint) : entry
         }
     }
 
     /// For an address that is known to lead to the endpoint.
-    package func way(at address: WayAddress) -> WayIn {
+    package func entry(at address: EndpointAddress) -> EntryPoint {
         let guards = self.guards(at: address)
         let isStream = address.isRaw || address.kind == .connect
         let ofProtocol = isStream ? closure(ofStreamAt: address) : closure(ofRequestAt: address)
-        return WayIn(address: address, guards: guards, closure: closureOfOwner ?? ofProtocol ?? closure(by: guards))
+        return EntryPoint(address: address, guards: guards, closure: closureOfOwner ?? ofProtocol ?? closure(by: guards))
     }
 
-    private func extraPort(of address: WayAddress) -> TCPPortConfig? {
+    private func extraPort(of address: EndpointAddress) -> TCPPortConfig? {
         guard address.isExtraPort else { return nil }
         return proxy.ports.first { $0.isUDP == (address.scheme == .udp) && $0.address.numbers.contains(address.port) }
     }
 
     // MARK: Guards
 
-    private func guards(at address: WayAddress) -> WayGuards {
+    private func guards(at address: EndpointAddress) -> EntryGuards {
         let port = extraPort(of: address)
         let tenant = endpoint.tenant
-        var guards = WayGuards()
+        var guards = EntryGuards()
         guards.add(.init(port?.entrance ?? proxy.entrance))
         if let tenant { guards.add(tenant.lists, of: tenant.name) }
         for rule in endpoint.rules where rule.config.isGuard {
@@ -79,7 +79,7 @@ package struct WaysIn {
     }
 
     /// A login works only at the endpoint's own hosts.
-    private func acceptsUsers(at address: WayAddress) -> Bool {
+    private func acceptsUsers(at address: EndpointAddress) -> Bool {
         guard demands.acceptsUsers(among: providers), address.url != nil, !address.host.isEmpty else { return false }
         return address.kind != .claim || demands.trusts(claimedHost: address.host, of: endpoint.name, owners)
     }
@@ -102,7 +102,7 @@ package struct WaysIn {
     // MARK: Closures
 
     /// Whether a route, a claim or another owner has the host that the endpoint's name gives.
-    private func leadsElsewhere(_ address: WayAddress) -> Bool {
+    private func leadsElsewhere(_ address: EndpointAddress) -> Bool {
         guard address.kind == .name || address.kind == .inference, !address.host.isEmpty else { return false }
         if address.kind == .inference, endpoint.sharesName { return true }
         let overriding = owners.routes(for: address.host) + owners.claimed[address.host]
@@ -113,7 +113,7 @@ package struct WaysIn {
         return owners.server.answersItself(address.host) || !owners.permits(endpoint.name, at: place)
     }
 
-    private var closureOfOwner: WayIn.Closure? {
+    private var closureOfOwner: EntryPoint.Closure? {
         let hasTenant = OwnerName.tenantName(ofEndpoint: endpoint.name) != nil
         if hasTenant, endpoint.tenant == nil { return .unknownTenant }
         if endpoint.tenant?.isSuspended == true { return .suspendedTenant }
@@ -122,7 +122,7 @@ package struct WaysIn {
         return hasTenant ? .closedTenant : .closedUser
     }
 
-    private func closure(ofStreamAt address: WayAddress) -> WayIn.Closure? {
+    private func closure(ofStreamAt address: EndpointAddress) -> EntryPoint.Closure? {
         if demands.refusesStreams(to: endpoint.kind) { return .onlyHTTP }
         guard address.isRaw else { return nil }
         if demands.requiresToken { return .onlyHTTP }
@@ -132,7 +132,7 @@ package struct WaysIn {
         return passes ? nil : .notPassedThrough
     }
 
-    private func closure(ofRequestAt address: WayAddress) -> WayIn.Closure? {
+    private func closure(ofRequestAt address: EndpointAddress) -> EntryPoint.Closure? {
         if proxy.visitors.refusesOtherKinds, endpoint.kind ?? .http != .http { return .notHTTP }
         let logins = endpoint.rules.filter { $0.config.hasLogin }.map { $0.config.login }
         let hasForwardAuth = endpoint.rules.contains { $0.config.hasForwardAuth }
@@ -144,7 +144,7 @@ package struct WaysIn {
         return demands.trusts(claimedHost: address.host, of: endpoint.name, owners) ? nil : .claimedHost
     }
 
-    private func closure(by guards: WayGuards) -> WayIn.Closure? {
+    private func closure(by guards: EntryGuards) -> EntryPoint.Closure? {
         if guards.admitNoAddress { return .noAddress }
         return guards.needsToken && (!hasKeys || hasClosedKeys) ? .noKey : nil
     }

@@ -1,18 +1,18 @@
-// The addresses that the settings and its claims give to an endpoint. `WaysIn` judges them. Pure.
+// The addresses that the settings and its claims give to an endpoint. `Exposure` judges them. Pure.
 
 import PikoBase
 import PikoConfig
 import PikoText
 
 /// Lists routes first, then claims, then the hosts that follow from the name.
-struct WayAddresses {
+struct EndpointAddresses {
     private let endpoint: EndpointFacts
     private let proxy: ServerConfig.Proxy
     private let owners: OwnerMap
     /// The endpoint's name without its tenant.
     private let label: String
     /// The scheme and port at which visitors reach the proxy port.
-    private let origin: WayAddress
+    private let origin: EndpointAddress
 
     init(_ endpoint: EndpointFacts, proxy: ServerConfig.Proxy, owners: OwnerMap) {
         self.endpoint = endpoint
@@ -22,14 +22,14 @@ struct WayAddresses {
         let ownURL = endpoint.tenant?.publicURL ?? ""
         let server = try? ServerURL(settingText: Self.fill(ownURL.isEmpty ? proxy.publicURL : ownURL, with: "x"))
         let isSecure = server?.isSecure ?? proxy.tls.isEnabled
-        origin = WayAddress(.header, isSecure ? .https : .http, port: server?.port ?? proxy.bindAddress.port)
+        origin = EndpointAddress(.header, isSecure ? .https : .http, port: server?.port ?? proxy.bindAddress.port)
     }
 
-    var all: [WayAddress] {
+    var all: [EndpointAddress] {
         let hosts = claimedHosts + namedHosts
         let routes = endpoint.routes.map { web(.route, $0.host, path: $0.path) }
         let takesHTTP = endpoint.kind ?? .http == .http || !proxy.visitors.refusesOtherKinds
-        var found: [WayAddress] = []
+        var found: [EndpointAddress] = []
         // A route to a TCP endpoint is listed although it is closed, because the operator expects it to work.
         if takesHTTP || endpoint.kind != .tls { found += routes }
         if takesHTTP { found += hosts + inferredHosts }
@@ -41,7 +41,7 @@ struct WayAddresses {
         return found.filter { seen.insert($0.text).inserted }
     }
 
-    private func web(_ kind: WayAddress.Kind, _ host: String, path: String = "") -> WayAddress {
+    private func web(_ kind: EndpointAddress.Kind, _ host: String, path: String = "") -> EndpointAddress {
         var address = origin
         address.kind = kind
         address.host = host
@@ -51,11 +51,11 @@ struct WayAddresses {
 
     // MARK: Hosts
 
-    private var claimedHosts: [WayAddress] {
+    private var claimedHosts: [EndpointAddress] {
         endpoint.claims.filter { !$0.isPort }.map { web(.claim, $0.text) }
     }
 
-    private var namedHosts: [WayAddress] {
+    private var namedHosts: [EndpointAddress] {
         guard OwnerName.tenantName(ofEndpoint: endpoint.name) != nil else { return addresses(.name, of: [owners.server.usual.name]) }
         guard let tenant = endpoint.tenant else { return [] }
         let announced = PublicHost(url: tenant.publicURL).name
@@ -64,14 +64,14 @@ struct WayAddresses {
         return addresses(.name, of: (isOperators ? [] : [announced]) + tenant.domains.map { "*." + $0 })
     }
 
-    private var inferredHosts: [WayAddress] {
+    private var inferredHosts: [EndpointAddress] {
         guard proxy.infersTenant, endpoint.tenant != nil, owners.server.usual.startsWithEndpoint else { return [] }
         return addresses(.inference, of: [owners.server.usual.name]).filter {
             !owners.server.hasDomain || owners.place(of: $0.host).owner == nil
         }
     }
 
-    private func addresses(_ kind: WayAddress.Kind, of patterns: [String]) -> [WayAddress] {
+    private func addresses(_ kind: EndpointAddress.Kind, of patterns: [String]) -> [EndpointAddress] {
         let fitsLabel = label.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_") }
         let usable = patterns.filter { !$0.isEmpty && (fitsLabel || !$0.contains("*")) }
         return usable.map { web(kind, Self.fill($0, with: label.lowercased())) }
@@ -83,9 +83,9 @@ struct WayAddresses {
 
     // MARK: Ports
 
-    private func portAddresses(at host: String) -> [WayAddress] {
-        func make(_ kind: WayAddress.Kind, _ number: UInt16, isUDP: Bool) -> WayAddress {
-            var address = WayAddress(kind, isUDP ? .udp : .tcp, host: host, port: number)
+    private func portAddresses(at host: String) -> [EndpointAddress] {
+        func make(_ kind: EndpointAddress.Kind, _ number: UInt16, isUDP: Bool) -> EndpointAddress {
+            var address = EndpointAddress(kind, isUDP ? .udp : .tcp, host: host, port: number)
             address.isExtraPort = true
             return address
         }
@@ -96,12 +96,12 @@ struct WayAddresses {
         return claimed + fixed.map { make(.port, $0.address.numbers.lowerBound, isUDP: $0.isUDP) }
     }
 
-    private func passedThrough(_ hosts: [WayAddress]) -> [WayAddress] {
+    private func passedThrough(_ hosts: [EndpointAddress]) -> [EndpointAddress] {
         var ports = proxy.ports.filter { $0.route == .sni }.map { (number: $0.address.numbers.lowerBound, isExtra: true) }
         if proxy.passthrough.isEnabled { ports.append((origin.port, false)) }
-        return ports.flatMap { port -> [WayAddress] in
-            hosts.map { named -> WayAddress in
-                var address = WayAddress(named.kind, .tls, host: named.host, port: port.number)
+        return ports.flatMap { port -> [EndpointAddress] in
+            hosts.map { named -> EndpointAddress in
+                var address = EndpointAddress(named.kind, .tls, host: named.host, port: port.number)
                 address.isExtraPort = port.isExtra
                 return address
             }

@@ -1,4 +1,4 @@
-// What a change of rules does to an endpoint's ways in, and how workers get that change.
+// What a change of rules does to an endpoint's entry points, and how workers get that change.
 
 import PikoBase
 import PikoConfig
@@ -7,9 +7,9 @@ import Testing
 
 @testable import PikoSupervisor
 
-@Suite struct WaysInTests {
+@Suite struct ExposureTests {
     /// `rules`: added rules without their patterns, with spaces between them.
-    private static func ways(_ kind: EndpointKind, _ rules: String) throws -> [WayIn] {
+    private static func entries(_ kind: EndpointKind, _ rules: String) throws -> [EntryPoint] {
         var config = ServerConfig()
         config.proxy.publicURL = "https://*.piko.test"
         config.proxy.auth.hmacSecretKey = "secret"
@@ -23,7 +23,7 @@ import Testing
         config.proxy.ports = [port]
         let guards = rules.split(separator: " ").map { AddedRule(stored: "match=*&\($0)").list }
         let map = AccessMap(config, owners: OwnerMap(config), guards: guards) { _ in false }
-        return map.ways(to: map.facts(of: kind.rawValue, AgentOffers(kind: { _ in kind }, claims: [:]))).all
+        return map.exposure(of: map.facts(of: kind.rawValue, AgentOffers(kind: { _ in kind }, claims: [:]))).all
     }
 
     @Test(arguments: [
@@ -45,7 +45,7 @@ import Testing
     ])
     func namesTheEffectsOfAChange(kind: EndpointKind, before: String, after: String, expected: String) throws {
         var comparison = WayComparison()
-        let effects = comparison.effects(from: try Self.ways(kind, before), to: try Self.ways(kind, after))
+        let effects = comparison.effects(from: try Self.entries(kind, before), to: try Self.entries(kind, after))
         let words = effects.keys.map(\.rawValue).sorted()
         #expect(words.joined(separator: " ") == expected)
     }
