@@ -103,7 +103,7 @@ final class Node {
             leases.store.index[.udpPort($0)]?.endpoint.text
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
-        BackupSource(parts, lifecycle: lifecycle, sheets: sheets),
+        BackupSource(parts, lifecycle: lifecycle, shards: sheets),
         // The ledger needs the ID that `formers` gives a new file.
         tenants, formers, absent, ledger, guards,
         ListenerNotes(

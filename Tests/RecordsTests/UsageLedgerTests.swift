@@ -1,4 +1,4 @@
-// Sheets of usage through random histories of crashes, partitions, lost disks, restores and clones.
+// Shards of usage through random histories of crashes, partitions, lost disks, restores and clones.
 
 import PikoTestKit
 import Testing
@@ -18,7 +18,7 @@ private func pull(into ledger: inout UsageLedger, from other: UsageAccount) thro
     repeat {
         let request = try #require(UsageRequest.read(ledger.request(from: first).bytes))
         let page = try #require(UsagePage.read(other.answer(request).bytes))
-        for sheet in page.sheets { ledger.merge(sheet) }
+        for shard in page.shards { ledger.merge(shard) }
         first = page.next
     } while first != 0
 }
@@ -109,7 +109,7 @@ private struct History {
             try pull(into: &ledger, from: account)
             #expect(ledger.total(of: "a/") == totals["a"])
             #expect(UsageAccount.read(account.bytes) == account)
-            #expect(account.answer(try #require(UsageRequest.read(ledger.request().bytes))).sheets.isEmpty)
+            #expect(account.answer(try #require(UsageRequest.read(ledger.request().bytes))).shards.isEmpty)
         }
     }
 
@@ -149,7 +149,7 @@ private struct History {
     @Test func aRunThatWasFoldedTooEarlyCountsOnAfterAnUpgrade() {
         var account = UsageAccount(run: 1)
         account.count(rows(["acme": 3])) { $0 }
-        account.ledger.merge(UsageSheet(runs: [1, 100], rows: rows(["acme": 3])))
+        account.ledger.merge(UsageShard(runs: [1, 100], rows: rows(["acme": 3])))
         account.count(rows(["acme": 8])) { $0 }
         var upgraded = UsageAccount(run: 1)
         upgraded.follow(account, totals: rows(["acme": 8])) { $0 }
@@ -160,11 +160,11 @@ private struct History {
     @Test func manyTenantsTravelInPages() throws {
         var full = UsageAccount(run: 1)
         let tenants = rows(Dictionary(uniqueKeysWithValues: (0..<4_096).map { ("t\($0)", 1) }))
-        for run: UInt64 in 1...5 { full.ledger.merge(UsageSheet(runs: [run], rows: tenants)) }
+        for run: UInt64 in 1...5 { full.ledger.merge(UsageShard(runs: [run], rows: tenants)) }
         var copy = UsageLedger()
         #expect(full.answer(copy.request()).next == 5)
         try pull(into: &copy, from: full)
-        #expect(copy == full.ledger && full.answer(copy.request()).sheets.isEmpty)
+        #expect(copy == full.ledger && full.answer(copy.request()).shards.isEmpty)
     }
 
     @Test func aDamagedFileIsNeverRead() {

@@ -1,4 +1,4 @@
-// Turns the growth of a node's own totals into the sheet of its current run.
+// Turns the growth of a node's own totals into the shard of its current run.
 
 /// One run's counting, and the ledger that it counts into. This is what a node stores.
 public struct UsageAccount: Equatable, Sendable {
@@ -6,7 +6,7 @@ public struct UsageAccount: Equatable, Sendable {
     public var ledger = UsageLedger()
     /// What this run has counted, by the tenant's ID.
     var own: UsageRows = [:]
-    /// The part of the node's totals that is in some sheet, by the tenant's name.
+    /// The part of the node's totals that is in some shard, by the tenant's name.
     var entered: UsageRows = [:]
 
     public init(run: UInt64) { self.run = run }
@@ -24,7 +24,7 @@ public struct UsageAccount: Equatable, Sendable {
             hasGrown = true
         }
         entered = totals
-        if hasGrown { ledger.merge(UsageSheet(runs: [run], rows: own)) }
+        if hasGrown { ledger.merge(UsageShard(runs: [run], rows: own)) }
         return hasGrown
     }
 
@@ -42,8 +42,8 @@ public struct UsageAccount: Equatable, Sendable {
     /// The node's totals of that name begin at zero again.
     public mutating func reset(_ name: String) { entered[name] = nil }
 
-    /// Takes the sheets of another account.
-    public mutating func merge(_ other: UsageAccount) { for sheet in other.ledger.sheets.values { ledger.merge(sheet) } }
+    /// Takes the shards of another account.
+    public mutating func merge(_ other: UsageAccount) { for shard in other.ledger.shards.values { ledger.merge(shard) } }
 
     /// Begins after a stored account. What the node's totals have gained since it was saved belongs to its run.
     public mutating func follow(_ stored: UsageAccount, totals: UsageRows, owner: (String) -> String) {
@@ -64,7 +64,7 @@ public struct UsageAccount: Equatable, Sendable {
         }
         var account = UsageAccount(run: run)
         account.entered = entered.mapValues(cleared)
-        for sheet in ledger.sheets.values { account.ledger.merge(UsageSheet(runs: sheet.runs, rows: sheet.rows.mapValues(cleared))) }
+        for shard in ledger.shards.values { account.ledger.merge(UsageShard(runs: shard.runs, rows: shard.rows.mapValues(cleared))) }
         return account
     }
 

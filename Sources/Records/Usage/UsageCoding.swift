@@ -1,11 +1,11 @@
-// The bytes of usage sheets, in the file and between nodes: see docs/dev/usage.md.
+// The bytes of usage shards, in the file and between nodes: see docs/dev/usage.md.
 
-/// Asks a node for sheets.
+/// Asks a node for shards.
 public struct UsageRequest: Equatable, Sendable {
     var first: UInt64
     /// Empty for all tenants.
     var owner: String
-    var known: [UInt64: UsageSheet.Version]
+    var known: [UInt64: UsageShard.Version]
 
     public var bytes: [UInt8] {
         var writer = RecordWriter()
@@ -17,7 +17,7 @@ public struct UsageRequest: Equatable, Sendable {
             writer.count(version.runs)
             writer.number(version.weight)
         }
-        // A stored sheet may end here.
+        // A stored shard may end here.
         for (name, version) in known where version.noAgent > 0 {
             writer.number(name)
             writer.number(version.noAgent)
@@ -30,7 +30,7 @@ public struct UsageRequest: Equatable, Sendable {
             var request = Self(first: try reader.number(), owner: try reader.text(max: RecordLimits.nameBytesMax), known: [:])
             for _ in 0..<(try reader.count(max: .max)) {
                 let name = try reader.number()
-                request.known[name] = UsageSheet.Version(runs: try reader.count(max: .max), weight: try reader.number())
+                request.known[name] = UsageShard.Version(runs: try reader.count(max: .max), weight: try reader.number())
             }
             while reader.offset < bytes.count {
                 let name = try reader.number()
@@ -48,24 +48,24 @@ public struct UsagePage: Equatable, Sendable {
     public var run: UInt64
     /// Where the next page begins; 0 after the last one.
     public var next: UInt64 = 0
-    public var sheets: [UsageSheet] = []
+    public var shards: [UsageShard] = []
 
     public var bytes: [UInt8] {
         var writer = RecordWriter()
         writer.number(run)
         writer.number(next)
-        writer.sheets(sheets)
-        let extra = ExtraRows(of: sheets)
+        writer.shards(shards)
+        let extra = ExtraRows(of: shards)
         if !extra.rows.isEmpty { writer.rows(extra.rows) }
         return writer.bytes
     }
 
     public static func read(_ bytes: [UInt8]) -> Self? {
         RecordReader.read(bytes) { reader in
-            var page = Self(run: try reader.number(), next: try reader.number(), sheets: try reader.sheets())
+            var page = Self(run: try reader.number(), next: try reader.number(), shards: try reader.shards())
             guard reader.offset < bytes.count else { return page }
             let extra = ExtraRows(among: try reader.rows())
-            page.sheets = page.sheets.map { extra.completing($0) }
+            page.shards = page.shards.map { extra.completing($0) }
             return page
         }
     }
@@ -78,12 +78,12 @@ extension UsageAccount {
         var writer = RecordWriter(bytes: Self.header)
         writer.number(run)
         writer.rows(own)
-        var extra = ExtraRows(of: Array(ledger.sheets.values))
+        var extra = ExtraRows(of: Array(ledger.shards.values))
         extra.add(own, as: "own")
         extra.add(entered, as: "entered")
         // The extra rows stand in this list under names that no tenant can have.
         writer.rows(entered.merging(extra.rows) { first, _ in first })
-        writer.sheets(Array(ledger.sheets.values))
+        writer.shards(Array(ledger.shards.values))
         writer.number(writer.hash)
         return writer.bytes
     }
@@ -98,7 +98,7 @@ extension UsageAccount {
             let extra = ExtraRows(among: entered)
             account.own = extra.completing(own, as: "own")
             account.entered = extra.completing(entered.filter { extra.rows[$0.key] == nil }, as: "entered")
-            for sheet in try reader.sheets() { account.ledger.merge(extra.completing(sheet)) }
+            for shard in try reader.shards() { account.ledger.merge(extra.completing(shard)) }
             guard try reader.number() == RecordWriter(bytes: bytes.dropLast(8)).hash else { throw MalformedRecords.invalid }
             return account
         }
@@ -111,7 +111,7 @@ private struct ExtraRows {
 
     init(among all: UsageRows) { rows = all.filter { $0.key.hasPrefix("!") } }
 
-    init(of sheets: [UsageSheet]) { for sheet in sheets { add(sheet.rows, as: "\(sheet.name)") } }
+    init(of shards: [UsageShard]) { for shard in shards { add(shard.rows, as: "\(shard.name)") } }
 
     mutating func add(_ whole: UsageRows, as list: String) {
         for (name, row) in whole where row[.noAgent] > 0 { rows["!\(list) \(name)", default: UsageRow()][.requests] = row[.noAgent] }
@@ -124,7 +124,7 @@ private struct ExtraRows {
         return whole
     }
 
-    func completing(_ sheet: UsageSheet) -> UsageSheet { UsageSheet(runs: sheet.runs, rows: completing(sheet.rows, as: "\(sheet.name)")) }
+    func completing(_ shard: UsageShard) -> UsageShard { UsageShard(runs: shard.runs, rows: completing(shard.rows, as: "\(shard.name)")) }
 }
 
 extension RecordWriter {
@@ -136,11 +136,11 @@ extension RecordWriter {
         }
     }
 
-    fileprivate mutating func sheets(_ sheets: [UsageSheet]) {
-        count(sheets.count)
-        for sheet in sheets {
-            numbers(sheet.runs.sorted())
-            rows(sheet.rows)
+    fileprivate mutating func shards(_ shards: [UsageShard]) {
+        count(shards.count)
+        for shard in shards {
+            numbers(shard.runs.sorted())
+            rows(shard.rows)
         }
     }
 }
@@ -162,13 +162,13 @@ extension RecordReader {
         return rows
     }
 
-    fileprivate mutating func sheets() throws(MalformedRecords) -> [UsageSheet] {
-        var sheets: [UsageSheet] = []
+    fileprivate mutating func shards() throws(MalformedRecords) -> [UsageShard] {
+        var shards: [UsageShard] = []
         for _ in 0..<(try count(max: .max)) {
             let runs = Set(try numbers())
             guard !runs.isEmpty else { throw .invalid }
-            sheets.append(UsageSheet(runs: runs, rows: try rows()))
+            shards.append(UsageShard(runs: runs, rows: try rows()))
         }
-        return sheets
+        return shards
     }
 }

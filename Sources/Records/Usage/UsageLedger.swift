@@ -1,68 +1,68 @@
-// A node's copy of all sheets of usage.
+// A node's copy of all shards of usage.
 //
-// No run is in two sheets, so their sum counts nothing twice. Sheets that share a run merge by maximum, in any order and any number of times.
+// No run is in two shards, so their sum counts nothing twice. Shards that share a run merge by maximum, in any order and any number of times.
 
-/// The sheets, by name.
+/// The shards, by name.
 public struct UsageLedger: Equatable, Sendable {
-    private(set) var sheets: [UInt64: UsageSheet] = [:]
+    private(set) var shards: [UInt64: UsageShard] = [:]
 
-    /// With more ended sheets than this, they are folded into one.
+    /// With more ended shards than this, they are folded into one.
     public static let endedMax = 8
-    /// An answer ends with the sheet that reaches this many rows.
+    /// An answer ends with the shard that reaches this many rows.
     static let pageRows = 16_384
 
     public init() {}
 
-    public var names: Set<UInt64> { Set(sheets.keys) }
+    public var names: Set<UInt64> { Set(shards.keys) }
 
-    public func total(of owner: String) -> UsageRow { sheets.values.reduce(UsageRow()) { $0.adding($1.rows[owner] ?? UsageRow()) } }
+    public func total(of owner: String) -> UsageRow { shards.values.reduce(UsageRow()) { $0.adding($1.rows[owner] ?? UsageRow()) } }
 
-    public var owners: Set<String> { sheets.values.reduce(into: []) { $0.formUnion($1.rows.keys) } }
+    public var owners: Set<String> { shards.values.reduce(into: []) { $0.formUnion($1.rows.keys) } }
 
-    func isFolded(_ run: UInt64) -> Bool { sheets.values.contains { $0.runs.count > 1 && $0.runs.contains(run) } }
+    func isFolded(_ run: UInt64) -> Bool { shards.values.contains { $0.runs.count > 1 && $0.runs.contains(run) } }
 
-    public mutating func merge(_ sheet: UsageSheet) {
-        var merged = sheet
-        for other in sheets.values where !other.runs.isDisjoint(with: sheet.runs) {
+    public mutating func merge(_ shard: UsageShard) {
+        var merged = shard
+        for other in shards.values where !other.runs.isDisjoint(with: shard.runs) {
             merged = merged.joined(with: other) { $0.maximum($1) }
-            sheets[other.name] = nil
+            shards[other.name] = nil
         }
-        sheets[merged.name] = merged
+        shards[merged.name] = merged
     }
 
-    /// Adds up the named sheets if they are many. Their runs must have ended, and this ledger must have their last totals.
+    /// Adds up the named shards if they are many. Their runs must have ended, and this ledger must have their last totals.
     public mutating func fold(_ names: Set<UInt64>) {
-        let ended = names.compactMap { sheets[$0] }
+        let ended = names.compactMap { shards[$0] }
         guard ended.count > Self.endedMax else { return }
         merge(ended.dropFirst().reduce(ended[0]) { $0.joined(with: $1) { $0.adding($1) } })
     }
 
-    /// A copy with one tenant's rows. Never merge its sheets into a whole ledger.
+    /// A copy with one tenant's rows. Never merge its shards into a whole ledger.
     public func only(_ owner: String) -> UsageLedger {
         var part = UsageLedger()
-        part.sheets = sheets.mapValues { UsageSheet(runs: $0.runs, rows: $0.rows[owner].map { [owner: $0] } ?? [:]) }
+        part.shards = shards.mapValues { UsageShard(runs: $0.runs, rows: $0.rows[owner].map { [owner: $0] } ?? [:]) }
         return part
     }
 
     // MARK: Between nodes
 
-    /// Asks for the sheets from the name `first` on that are newer than this ledger's.
+    /// Asks for the shards from the name `first` on that are newer than this ledger's.
     public func request(from first: UInt64 = 0, owner: String = "") -> UsageRequest {
-        UsageRequest(first: first, owner: owner, known: sheets.mapValues(\.version))
+        UsageRequest(first: first, owner: owner, known: shards.mapValues(\.version))
     }
 
     func page(for request: UsageRequest, run: UInt64) -> UsagePage {
-        let all = request.owner.isEmpty ? sheets : only(request.owner).sheets
+        let all = request.owner.isEmpty ? shards : only(request.owner).shards
         var page = UsagePage(run: run)
         var rows = 0
-        for sheet in all.values.sorted(by: { $0.name < $1.name }) where sheet.name >= request.first {
-            if request.known[sheet.name]?.covers(sheet.version) == true { continue }
+        for shard in all.values.sorted(by: { $0.name < $1.name }) where shard.name >= request.first {
+            if request.known[shard.name]?.covers(shard.version) == true { continue }
             if rows >= Self.pageRows {
-                page.next = sheet.name
+                page.next = shard.name
                 break
             }
-            page.sheets.append(sheet)
-            rows += sheet.rows.count
+            page.shards.append(shard)
+            rows += shard.rows.count
         }
         return page
     }

@@ -14,21 +14,21 @@ import PikoServerSettings
 final class BackupSource: NodeFeature, OperationSource {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
-    private let sheets: UsageExchange
+    private let shards: UsageExchange
 
     /// The command reads an answer of 16 MiB.
     private static let unsavedBytesMax = 8 << 20
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, sheets: UsageExchange) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, shards: UsageExchange) {
         self.parts = parts
         self.lifecycle = lifecycle
-        self.sheets = sheets
+        self.shards = shards
     }
 
     var operations: [Operation] { [Operation(command: "backup", audit: "node.backup", run: backUp)] }
 
     private func backUp(_ call: Call<NoInput, JSONValue>) {
-        sheets.pullAll { [self] failures in
+        shards.pullAll { [self] failures in
             let roster = parts.records.roster
             let silent = Set(failures.keys).union(roster.ids(.unreachable)).sorted().map { roster.label($0) }
             parts.state.saveAll { [self] in

@@ -2,9 +2,9 @@
 
 import PikoTelemetry
 
-/// This node's own, for a server without sheets.
+/// This node's own, for a server without shards.
 struct ClosedUsage {
-    /// By the ID that a sheet would use.
+    /// By the ID that a shard would use.
     private var rows: [String: TenantUsage] = [:]
 
     /// Later tenants share one row.

@@ -8,19 +8,19 @@ import PikoRecords
 import PikoTelemetry
 import PikoText
 
-/// Adds up the sheets. Without a cluster key, it adds up each live node's own totals instead.
+/// Adds up the shards. Without a cluster key, it adds up each live node's own totals instead.
 struct ClusterUsage: OperationSource {
     private let parts: NodeParts
-    private let sheets: UsageExchange
+    private let shards: UsageExchange
 
     private static let ownCall = "tenant-usage"
 
-    init(_ parts: NodeParts, _ sheets: UsageExchange) {
+    init(_ parts: NodeParts, _ shards: UsageExchange) {
         self.parts = parts
-        self.sheets = sheets
+        self.shards = shards
         parts.calls.serve(Self.ownCall) { request, _, reply in
             let name = JSONValue(document: request)?.text("tenant")
-            let own = sheets.totals.memory.totals.first { $0.tenant == name }
+            let own = shards.totals.memory.totals.first { $0.tenant == name }
             reply((own.map { TenantFigures(usage: $0).figures } ?? UsageFigures()).json.documentBytes)
         }
     }
@@ -30,8 +30,8 @@ struct ClusterUsage: OperationSource {
     private var roster: Roster { parts.records.roster }
     private var liveNodes: [String] { ([parts.records.nodeID] + roster.live.map(\.id)).sorted() }
 
-    /// Nil unless all live nodes share their sheets.
-    private var store: UsageStore? { parts.records.peers.count == roster.live.count ? sheets.store : nil }
+    /// Nil unless all live nodes share their shards.
+    private var store: UsageStore? { parts.records.peers.count == roster.live.count ? shards.store : nil }
 
     private func refusal(_ failures: [String: CallFailure] = [:]) -> Refusal? {
         var reasons = failures.mapValues(\.description)
@@ -61,20 +61,20 @@ struct ClusterUsage: OperationSource {
         let owner = store.owners.id(tenant)
         var ledger = store.account.ledger.only(owner)
         let request = ledger.request(owner: owner)
-        Gathering.ask(parts.records.peers, { sheets.ask($0, request, done: $1) }) { pages in
-            for sheet in pages.answers.values.flatMap(\.sheets) { ledger.merge(sheet) }
+        Gathering.ask(parts.records.peers, { shards.ask($0, request, done: $1) }) { pages in
+            for shard in pages.answers.values.flatMap(\.shards) { ledger.merge(shard) }
             document.figures = UsageFigures(row: ledger.total(of: owner))
             finish(pages.failures)
         }
     }
 
-    /// Without sheets, the command asks each node's admin port, which needs no cluster key.
+    /// Without shards, the command asks each node's admin port, which needs no cluster key.
     private func list(_ reply: @escaping (Reply) -> Void) {
         if !roster.tooOld.isEmpty, let refusal = refusal() { return reply(Reply(refusal)) }
         guard let store else {
             return reply(Reply(Refusal(.unknown, "not all nodes share their totals; add up each node's /status/usage")))
         }
-        sheets.pullAll { failures in
+        shards.pullAll { failures in
             if let refusal = refusal(failures) { return reply(Reply(refusal)) }
             store.count()
             let ledger = store.account.ledger

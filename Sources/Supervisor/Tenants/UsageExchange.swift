@@ -1,4 +1,4 @@
-// Brings every node's sheets of usage to every other node. A node with news says so, and the others then pull what they lack.
+// Brings every node's shards of usage to every other node. A node with news says so, and the others then pull what they lack.
 
 import PikoBase
 import PikoCrypto
@@ -26,7 +26,7 @@ final class UsageExchange: NodeFeature {
 
     /// News reaches the other nodes' disks within twice this time.
     private static let interval = Duration.seconds(20)
-    private static let sheetsCall = "usage-sheets"
+    private static let shardsCall = "usage-sheets"
     private static let newsCall = "usage-news"
     /// Like news, but the answer waits for the disk.
     private static let farewellCall = "usage-farewell"
@@ -43,7 +43,7 @@ final class UsageExchange: NodeFeature {
     func start() {
         isRunning = true
         configurationChanged()
-        parts.calls.serve(Self.sheetsCall) { [unowned self] request, _, reply in
+        parts.calls.serve(Self.shardsCall) { [unowned self] request, _, reply in
             store?.count()
             reply(UsageRequest.read(request).flatMap { store?.account.answer($0).bytes } ?? [])
         }
@@ -81,7 +81,7 @@ final class UsageExchange: NodeFeature {
 
     func recordsChanged(_ keys: [RecordKey]) { if keys.contains(where: { $0.kind == .tenantFileID }) { configurationChanged() } }
 
-    /// A new peer gets all sheets. When a peer goes, some nodes may have missed its last news.
+    /// A new peer gets all shards. When a peer goes, some nodes may have missed its last news.
     func recordsStateChanged() {
         guard isRunning, let store else { return }
         let before = exchange(&peers, with: Set(parts.records.peers))
@@ -118,7 +118,7 @@ final class UsageExchange: NodeFeature {
 
     // MARK: Pulling
 
-    /// Peers mostly have the same sheets, so pulling from one at a time transfers each sheet once.
+    /// Peers mostly have the same shards, so pulling from one at a time transfers each shard once.
     private func catchUp(skipping failed: Set<String> = []) {
         guard isRunning, !isCatchingUp, let peer = unpulled.intersection(peers).subtracting(failed).first else { return }
         unpulled.remove(peer)
@@ -136,7 +136,7 @@ final class UsageExchange: NodeFeature {
         guard let store else { return done(.failure(.noClusterKey)) }
         ask(peer, store.account.ledger.request(from: first)) { [unowned self] result in
             if case .success(let page) = result {
-                store.merge(page.sheets)
+                store.merge(page.shards)
                 if page.next > first { return pull(from: peer, first: page.next, done: done) }
             }
             done(result.map(\.run))
@@ -144,12 +144,12 @@ final class UsageExchange: NodeFeature {
     }
 
     func ask(_ peer: String, _ request: UsageRequest, done: @escaping (Result<UsagePage, CallFailure>) -> Void) {
-        parts.calls.callWithRetries(peer, Self.sheetsCall, request.bytes) { result in
+        parts.calls.callWithRetries(peer, Self.shardsCall, request.bytes) { result in
             done(result.flatMap { UsagePage.read($0).map { .success($0) } ?? .failure(.failed("its answer is malformed")) })
         }
     }
 
-    /// Gets the latest sheets of all live peers. That also shows which runs have ended.
+    /// Gets the latest shards of all live peers. That also shows which runs have ended.
     func pullAll(done: @escaping (_ failures: [String: CallFailure]) -> Void) {
         let known = store?.account.ledger.names ?? []
         let asked = parts.records.peers

@@ -13,7 +13,7 @@ final class UsageFile {
     /// Totals that came from a file.
     struct Source {
         fileprivate(set) var totals: [TenantUsage]
-        /// The run that was entering them into its sheet. Nil if they may be in no sheet.
+        /// The run that was entering them into its shard. Nil if they may be in no shard.
         let run: UInt64?
         /// The node that counted them, if they come from a backup.
         let node: String?

@@ -52,7 +52,7 @@ final class UsageStore {
         if let found, lastRun == nil || lastRun == found.run {
             account.follow(found, totals: current, owner: formerID)
         } else if lastRun != nil {
-            // The two files are of different runs, so only the other nodes know what is in a sheet.
+            // The two files are of different runs, so only the other nodes know what is in a shard.
             account.skip(current)
         } else if let source = totals.source {
             take(source)
@@ -67,7 +67,7 @@ final class UsageStore {
     /// Stored totals may be those of a tenant that lost its name while the node was down.
     private func formerID(_ name: String) -> String { totals.owners[name].map { "\(name)/\($0)" } ?? owners.id(name) }
 
-    /// Totals from before the sheets become a sheet that is named after their node. A second import then changes nothing.
+    /// Totals from before the shards become a shard that is named after their node. A second import then changes nothing.
     private func take(_ source: UsageFile.Source) {
         let rows = UsageRows(source.totals)
         account.skip(rows)
@@ -95,7 +95,7 @@ final class UsageStore {
         owners = new
     }
 
-    func merge(_ sheets: [UsageSheet]) { for sheet in sheets { account.ledger.merge(sheet) } }
+    func merge(_ shards: [UsageShard]) { for shard in shards { account.ledger.merge(shard) } }
 
     func fold(_ names: Set<UInt64>) {
         let before = account.ledger.names
@@ -117,7 +117,7 @@ final class UsageStore {
     func save(then done: @escaping () -> Void) { file.save { _ in done() } }
 }
 
-/// Says under which ID the sheets count each name: `NAME/OWNER`, or `NAME/` for a tenant from a file.
+/// Says under which ID the shards count each name: `NAME/OWNER`, or `NAME/` for a tenant from a file.
 struct UsageOwners {
     private var owners: [String: String] = [:]
 

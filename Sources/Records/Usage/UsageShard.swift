@@ -36,7 +36,7 @@ public struct UsageRow: Equatable, Sendable {
 public typealias UsageRows = [String: UsageRow]
 
 /// Each number is at most what its runs have really counted together.
-public struct UsageSheet: Equatable, Sendable {
+public struct UsageShard: Equatable, Sendable {
     /// Tells which of two copies may have something new.
     struct Version: Equatable, Sendable {
         var runs: Int
