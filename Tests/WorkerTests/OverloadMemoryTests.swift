@@ -12,8 +12,8 @@ import Testing
 
     /// The endpoint's first letter is its owner.
     private func transfer(_ endpoint: String, _ bytes: Int, isStalled: Bool = false) -> MemoryCensus.Transfer {
-        let party = Party.endpoint(String(endpoint.prefix(1)))
-        return MemoryCensus.Transfer(party: party, endpoint: endpoint, visitor: holder, bytes: bytes, isStalled: isStalled)
+        let queueClass = QueueClass.endpoint(String(endpoint.prefix(1)))
+        return MemoryCensus.Transfer(queueClass: queueClass, endpoint: endpoint, visitor: holder, bytes: bytes, isStalled: isStalled)
     }
 
     private func victims(_ transfers: MemoryCensus.Transfer...) -> [Int] {

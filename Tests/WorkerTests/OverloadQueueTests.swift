@@ -7,8 +7,8 @@ import Testing
 @testable import PikoWorker
 
 @Suite struct OverloadQueueTests {
-    private let ada = Party.endpoint("ada")
-    private let bob = Party.endpoint("bob")
+    private let ada = QueueClass.endpoint("ada")
+    private let bob = QueueClass.endpoint("bob")
 
     private func at(_ milliseconds: Int) -> Instant { Instant(nanoseconds: 0) + .milliseconds(milliseconds) }
 
@@ -19,14 +19,14 @@ import Testing
         return queue
     }
 
-    private func order(_ full: FairQueue<Int>, at time: Int, skipping skipped: Party? = nil) -> [Int] {
+    private func order(_ full: FairQueue<Int>, at time: Int, skipping skipped: QueueClass? = nil) -> [Int] {
         var queue = full
         var taken: [Int] = []
         while let entry = queue.take(at: at(time), skipping: { $0 == skipped }) { taken.append(entry.element) }
         return taken
     }
 
-    @Test func partiesTakeTurns() {
+    @Test func classesTakeTurns() {
         let queue = queue(ada: 0..<4, bob: 10..<12)
         #expect(order(queue, at: 20) == [0, 10, 1, 11, 2, 3])
         #expect(order(queue, at: 20, skipping: ada) == [10, 11])
@@ -42,7 +42,7 @@ import Testing
         #expect(order(queue(ada: 0..<5_000), at: 0) == Array(0..<5_000))
     }
 
-    @Test func anEmptiedPartyGetsNoSecondTurn() {
+    @Test func anEmptiedClassGetsNoSecondTurn() {
         var queue = queue(ada: 0..<2, bob: 10..<12)
         let removed = queue.takeOldest { $0.element < 10 }.map(\.element)
         for number in 20..<22 { queue.append(number, of: ada, at: at(number)) }

@@ -1,4 +1,4 @@
-// A queue for each party, served round robin. Pure.
+// A queue for each class, served round robin. Pure.
 //
 // In a long queue, the oldest clients are about to give up. So the newest mostly go first there, and some succeed instead of none.
 
@@ -27,36 +27,36 @@ struct FairQueue<Element> {
     /// A long queue still serves its oldest entry this often, so that patient clients don't starve.
     private static var oldestEvery: Int { 8 }
 
-    /// A party is in `order` exactly while it is in `lines`. Its line may be empty until its turn comes.
-    private var lines: [Party: Line] = [:]
-    private var order = Deque<Party>()
+    /// A class is in `order` exactly while it is in `lines`. Its line may be empty until its turn comes.
+    private var lines: [QueueClass: Line] = [:]
+    private var order = Deque<QueueClass>()
     private(set) var count = 0
 
     var isEmpty: Bool { count == 0 }
 
-    /// When the party's oldest entry came. Nil if it has none.
-    func oldest(of party: Party) -> Instant? { lines[party]?.entries.first?.since }
+    /// When the class's oldest entry came. Nil if it has none.
+    func oldest(of queueClass: QueueClass) -> Instant? { lines[queueClass]?.entries.first?.since }
 
-    /// Whether any party's queue is long.
+    /// Whether any class's queue is long.
     func hasLongWait(at now: Instant) -> Bool {
         lines.values.contains { now - ($0.entries.first?.since ?? now) >= Self.longWait }
     }
 
-    /// The party with the most entries.
-    var longest: Party? { lines.max { $0.value.entries.count < $1.value.entries.count }?.key }
+    /// The class with the most entries.
+    var longest: QueueClass? { lines.max { $0.value.entries.count < $1.value.entries.count }?.key }
 
-    mutating func append(_ element: Element, of party: Party, at now: Instant) {
-        if lines[party] == nil { order.append(party) }
-        lines[party, default: Line()].entries.append(Entry(element: element, since: now))
+    mutating func append(_ element: Element, of queueClass: QueueClass, at now: Instant) {
+        if lines[queueClass] == nil { order.append(queueClass) }
+        lines[queueClass, default: Line()].entries.append(Entry(element: element, since: now))
         count += 1
     }
 
     /// The entry whose turn it is.
-    mutating func take(at now: Instant, skipping isSkipped: (Party) -> Bool = { _ in false }) -> Entry? {
+    mutating func take(at now: Instant, skipping isSkipped: (QueueClass) -> Bool = { _ in false }) -> Entry? {
         for _ in 0..<order.count {
-            guard let party = order.popFirst() else { break }
-            let entry = isSkipped(party) ? nil : lines[party]?.take(at: now)
-            if oldest(of: party) == nil { lines[party] = nil } else { order.append(party) }
+            guard let queueClass = order.popFirst() else { break }
+            let entry = isSkipped(queueClass) ? nil : lines[queueClass]?.take(at: now)
+            if oldest(of: queueClass) == nil { lines[queueClass] = nil } else { order.append(queueClass) }
             guard let entry else { continue }
             count -= 1
             return entry
@@ -64,17 +64,17 @@ struct FairQueue<Element> {
         return nil
     }
 
-    mutating func takeOldest(of party: Party) -> Entry? {
-        guard let entry = lines[party]?.entries.popFirst() else { return nil }
+    mutating func takeOldest(of queueClass: QueueClass) -> Entry? {
+        guard let entry = lines[queueClass]?.entries.popFirst() else { return nil }
         count -= 1
         return entry
     }
 
-    /// Takes each party's oldest entries, as long as they meet the condition.
+    /// Takes each class's oldest entries, as long as they meet the condition.
     mutating func takeOldest(while isOver: (Entry) -> Bool) -> [Entry] {
         var taken: [Entry] = []
-        for party in Array(lines.keys) {
-            while let first = lines[party]?.entries.first, isOver(first), let entry = takeOldest(of: party) {
+        for queueClass in Array(lines.keys) {
+            while let first = lines[queueClass]?.entries.first, isOver(first), let entry = takeOldest(of: queueClass) {
                 taken.append(entry)
             }
         }

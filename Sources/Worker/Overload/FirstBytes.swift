@@ -49,7 +49,7 @@ enum FirstBytes: Equatable {
     }
 }
 
-extension Party {
+extension QueueClass {
     /// `isMember`: the connection comes from a node's address. Visitors may have it too, behind NAT or a proxy on that machine.
     init(_ first: FirstBytes, isMember: Bool, _ port: ProxyPort) {
         switch first {

@@ -1,11 +1,11 @@
-// Who holds a worker's memory, and whose transfers are cut first: the party that holds most, then its endpoint, then the transfer. Pure.
+// Who holds a worker's memory, and whose transfers are cut first: the class that holds most, then its endpoint, then the transfer. Pure.
 
 import PikoBase
 
 /// The waiting transfers of one worker.
 struct MemoryCensus {
     struct Transfer {
-        var party: Party
+        var queueClass: QueueClass
         var endpoint: String
         /// Nil if another worker or node has the visitor.
         var visitor: IPAddress?
@@ -21,16 +21,16 @@ struct MemoryCensus {
     }
 
     private let transfers: [Transfer]
-    /// The endpoints with at least an average share of a party that has at least an average share, and their visitors.
+    /// The endpoints with at least an average share of a class that has at least an average share, and their visitors.
     private var heavy: [String: Set<IPAddress>] = [:]
 
     init(_ transfers: [Transfer] = []) {
         self.transfers = transfers
-        let parties = groups { _ in true }
+        let queueClasses = groups { _ in true }
         let total = transfers.reduce(0) { $0 + $1.bytes }
-        for endpoints in parties.values {
+        for endpoints in queueClasses.values {
             let sum = Self.bytes(of: endpoints)
-            guard sum >= total / parties.count else { continue }
+            guard sum >= total / queueClasses.count else { continue }
             for (name, group) in endpoints where group.bytes >= sum / endpoints.count {
                 heavy[name] = Set(group.candidates.compactMap { transfers[$0].visitor })
             }
@@ -55,38 +55,38 @@ struct MemoryCensus {
     }
 
     private func choose(_ bytes: Int, among isCandidate: (Transfer) -> Bool) -> [Int] {
-        var parties = groups(isCandidate)
-        var sums = parties.mapValues(Self.bytes)
+        var queueClasses = groups(isCandidate)
+        var sums = queueClasses.mapValues(Self.bytes)
         var chosen: [Int] = []
         var freed = 0
-        while freed < bytes, let party = sums.max(by: { $0.value < $1.value })?.key {
-            guard let endpoint = parties[party]?.max(by: { $0.value.bytes < $1.value.bytes })?.key else {
-                sums[party] = nil
+        while freed < bytes, let queueClass = sums.max(by: { $0.value < $1.value })?.key {
+            guard let endpoint = queueClasses[queueClass]?.max(by: { $0.value.bytes < $1.value.bytes })?.key else {
+                sums[queueClass] = nil
                 continue
             }
-            guard let index = parties[party]?[endpoint]?.candidates.popLast() else {
-                parties[party]?[endpoint] = nil
+            guard let index = queueClasses[queueClass]?[endpoint]?.candidates.popLast() else {
+                queueClasses[queueClass]?[endpoint] = nil
                 continue
             }
             let size = transfers[index].bytes
-            parties[party]?[endpoint]?.bytes -= size
-            sums[party]? -= size
+            queueClasses[queueClass]?[endpoint]?.bytes -= size
+            sums[queueClass]? -= size
             freed += size
             chosen.append(index)
         }
         return chosen
     }
 
-    private func groups(_ isCandidate: (Transfer) -> Bool) -> [Party: [String: Group]] {
+    private func groups(_ isCandidate: (Transfer) -> Bool) -> [QueueClass: [String: Group]] {
         func rank(_ index: Int) -> (Int, Int) { (transfers[index].isStalled ? 1 : 0, transfers[index].bytes) }
 
-        var parties: [Party: [String: Group]] = [:]
+        var queueClasses: [QueueClass: [String: Group]] = [:]
         for index in transfers.indices.sorted(by: { rank($0) < rank($1) }) {
             let transfer = transfers[index]
-            parties[transfer.party, default: [:]][transfer.endpoint, default: Group()].bytes += transfer.bytes
-            if isCandidate(transfer) { parties[transfer.party]?[transfer.endpoint]?.candidates.append(index) }
+            queueClasses[transfer.queueClass, default: [:]][transfer.endpoint, default: Group()].bytes += transfer.bytes
+            if isCandidate(transfer) { queueClasses[transfer.queueClass]?[transfer.endpoint]?.candidates.append(index) }
         }
-        return parties
+        return queueClasses
     }
 
     private static func bytes(of endpoints: [String: Group]) -> Int { endpoints.values.reduce(0) { $0 + $1.bytes } }

@@ -142,7 +142,8 @@ final class MemoryGuard: AfterTurn {
             candidates.append(holder)
             transfers.append(
                 MemoryCensus.Transfer(
-                    party: Party(endpoint: endpoint?.name, port), endpoint: endpoint?.name ?? "", visitor: visitor, bytes: backlog.bytes,
+                    queueClass: QueueClass(endpoint: endpoint?.name, port), endpoint: endpoint?.name ?? "", visitor: visitor,
+                    bytes: backlog.bytes,
                     isStalled: loop.now - since >= (visitor == nil ? Self.relayedStallTime : Self.stallTime)))
         }
         census = MemoryCensus(transfers)

@@ -2,8 +2,8 @@
 
 import PikoServerSettings
 
-/// Each party gets an equal share. Strangers can't invent parties.
-enum Party: Hashable {
+/// Each class gets an equal share. Strangers can't invent classes.
+enum QueueClass: Hashable {
     case owner(OwnerName)
     /// An endpoint of the operator. Many servers have no other owner.
     case endpoint(String)
@@ -16,8 +16,8 @@ enum Party: Hashable {
     case unknown
 }
 
-extension Party {
-    /// The party of an endpoint's visitors.
+extension QueueClass {
+    /// The class of an endpoint's visitors.
     init(endpoint name: String?, _ port: ProxyPort) {
         guard let name else {
             self = .unknown
