@@ -200,8 +200,8 @@ def test_a_device_takes_a_signed_update(stack, tmp_path):
     assert held.lives(DEADLINE)
     bench.carry(HERE, device)
     assert machine.run("systemctl show --value -p NRestarts piko-agent") == "0"
-    # Open streams would hold up the stop for the grace period.
-    machine.run("systemctl kill --signal KILL piko-agent; systemctl stop piko-agent; systemctl start piko-agent")
+    # As after a power cut. A kill alone is a crash: it leaves the runtime folder, and the installed program then serves first.
+    machine.run("systemctl kill --signal KILL piko-agent; systemctl stop piko-agent; rm -r /run/piko-agent; systemctl start piko-agent")
     wait_until(runs_the_update, DEADLINE, "the kept program after a fresh start", every=3, slowest=3)
     bench.carry(HERE, device)
 
