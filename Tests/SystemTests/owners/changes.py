@@ -26,7 +26,7 @@ RULE_FLAGS = {
     Effect.OFFICE_ONLY: ["--allow-ip", OFFICE],
     Effect.TOKEN: ["--require-token"],
     Effect.TOKEN_OR_USER: ["--token-or-user"],
-    Effect.TIMEOUT: ["--timeout", "5m", "--max-body-bytes", "1000"],
+    Effect.BODY_LIMIT: ["--timeout", "5m", "--max-body-bytes", "1000"],
 }
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from owners.model import DOMAIN, EMAILS, FORWARD, OFFICE, TOKEN_GUARDS, Answer, Effect, Kind, Model, Owner, Probe, is_within, parent
+from owners.model import DOMAIN, EMAILS, FORWARD, NEED_HTTP, OFFICE, TOKEN_GUARDS, Answer, Effect, Kind, Model, Owner, Probe, is_within, parent
 
 Answers = dict[Probe, Answer]
 
@@ -87,7 +87,7 @@ def is_due(model: Model, probe: Probe, answer: Answer) -> bool:
     # A public tenant has no key for its clients' tokens.
     if effects & TOKEN_GUARDS and owner.settings.get("public"):
         return False
-    if (probe.is_tcp or probe.is_port) and Effect.HEADER in effects:
+    if (probe.is_tcp or probe.is_port) and effects & NEED_HTTP:
         return False
     return not against_place(model, probe, answer) and not against_visitor(model, probe, answer)
 

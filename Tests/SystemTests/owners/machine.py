@@ -442,7 +442,7 @@ class Steps:
         others = [one for one in self.model.lists.get("applied", []) if keeps_others and one.pattern != pattern]
         self.changes.apply_rules(self.node, [*others, self.changes.new_rule(pattern, effect)])
 
-    @step(who=ANYONE, pattern=["web", "ada-web", "*"], effect=list(Effect))
+    @step(who=ANYONE, pattern=["web", "ada-web", "*"], effect=[*GUARDS, Effect.HEADER, Effect.COOKIE, Effect.TIMEOUT])
     def give_rule(self, who: int, pattern: str, effect: Effect) -> None:
         if tenant := self.pick(who, *TENANTS):
             own = self.changes.new_rule(pattern, effect, tenant.name)

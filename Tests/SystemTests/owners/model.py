@@ -28,9 +28,12 @@ class Effect(Enum):
     HEADER = "secret header"
     COOKIE = "cookie for the domain"
     TIMEOUT = "timeout"
+    BODY_LIMIT = "body limit"
 
 
 TOKEN_GUARDS = {Effect.TOKEN, Effect.TOKEN_OR_USER}
+# These work only on HTTP, so their endpoints refuse streams.
+NEED_HTTP = {Effect.HEADER, Effect.BODY_LIMIT}
 GUARDS = [Effect.OFFICE_ONLY, Effect.TOKEN, Effect.TOKEN_OR_USER]
 
 
