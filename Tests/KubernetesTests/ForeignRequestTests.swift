@@ -77,6 +77,14 @@ import Testing
         #expect(message(Dictionary(uniqueKeysWithValues: many)).hasSuffix(#"piko/ignore-unsupported: "true""#))
     }
 
+    @Test(arguments: ["limit-rps", "auth-tls-secret", "denylist-source-range"])
+    func theEventSaysWhatItsCommandLeavesOut(name: String) {
+        let covered = Self.login.merging(["\(Self.nginx)whitelist-source-range": "10.0.0.0/8"]) { first, _ in first }
+        let warning = "replaces only some"
+        #expect(complaints(covered).first?.message.contains(warning) == false)
+        #expect(complaints(covered.merging([Self.nginx + name: "5"]) { first, _ in first }).first?.message.contains(warning) == true)
+    }
+
     @Test(arguments: [1, -1])
     func aRefusedIngressHoldsItsPathsAndAServedOneWins(age: Int) {
         let served = ingress("shop/site", ["a.test Prefix / a", "a.test Prefix /admin/help a"])

@@ -80,11 +80,13 @@ struct ForeignRequests: Equatable {
             return Complaint("Unsupported", "\(cause); docs/migrating.md lists replacements; \(ending)")
         }
         let others = endpoints.count > 1 ? ", and the same for its other endpoints" : ""
-        return Complaint("Unsupported", "\(cause); at the server, run `piko rules add \(endpoint) \(ruleFlags)`\(others); then \(ending)")
+        let command = "at the server, run `piko rules add \(endpoint) \(ruleFlags)`\(others)"
+        let rest = unsupported.allSatisfy(Self.isReplacedByRule) ? "" : "; that replaces only some of these, so also see docs/migrating.md"
+        return Complaint("Unsupported", "\(cause); \(command)\(rest); then \(ending)")
     }
 
     private var ruleFlags: String {
-        let asksForLogin = unsupported.map(Self.ownName).contains { $0.hasPrefix("auth-") && !$0.hasPrefix("auth-tls-") }
+        let asksForLogin = unsupported.contains(where: Self.isLogin)
         let flags = [allowedBlocks.map { "--allow-ip \($0)" }, asksForLogin ? "--allow-domain DOMAIN" : nil]
         return flags.compactMap(\.self).joined(separator: " ")
     }
@@ -109,6 +111,12 @@ struct ForeignRequests: Equatable {
         let text = blocks.joined(separator: ",")
         let isPlain = text.utf8.allSatisfy { Hex.value($0) != nil || ".:/,".utf8.contains($0) }
         allowedBlocks = isPlain && (1...Self.blocksBytesMax).contains(text.utf8.count) ? text : "BLOCK"
+    }
+
+    private static func isLogin(_ name: String) -> Bool { ownName(name).hasPrefix("auth-") && !ownName(name).hasPrefix("auth-tls-") }
+
+    private static func isReplacedByRule(_ name: String) -> Bool {
+        isLogin(name) || allowLists.contains(ownName(name)) || name == rangesField || name == rangesAnnotation
     }
 
     private static func isForeign(_ name: String) -> Bool {
