@@ -232,11 +232,7 @@ def test_row_09_answer_split_by_its_service(node, tunnel, host):
     tunnel(node, recorder)
     for _ in range(5):
         with http1.Connection(node.proxy) as client:
-            for _ in range(2):
-                try:
-                    assert client.request(host=host).body == b"one"
-                except (EOFError, ConnectionError):
-                    break
+            assert [client.request(host=host).body for _ in range(2)] == [b"one", b"one"]
 
 
 @pytest.mark.parametrize("field", ["Content-Length : 5", " Content-Length: 5", ": empty", "Content Length: 5", "Content\x0bLength: 5", "X(y): 5", "no colon at all",
