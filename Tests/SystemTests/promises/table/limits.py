@@ -1,9 +1,12 @@
 """Quotas and limits: docs/tenants.md, docs/owners.md and docs/tokens.md. Each applies per node."""
 
 import contextlib
+import threading
 import time
+from collections import defaultdict
 from functools import cached_property
 
+from programs import metric
 from support.ports import free_port
 
 from ..owners import Operator, User
@@ -168,18 +171,20 @@ class OwnersByteRate(Promise):
     leaves_out = NO_OPERATOR
     concerns_whole_owner = True
     rate = 20_000
+    # A node counts the delays of all owners together, so the two of a pair take turns.
+    turns = defaultdict(threading.Lock)
 
     def enforce(self, settings, listener):
         self.owner.limit(settings, max_byte_rate=self.rate)
 
     def check(self, node):
-        """One second's bytes are a burst. A busy machine only adds time, so the control is far from the limit."""
-        seconds = 1.3 if self.is_in_force else 20
-        began = time.monotonic()
-        self.visit.but(target=f"/bytes/{int(self.rate * seconds)}").served(node)
-        self.visit.served(node)
-        took = time.monotonic() - began
-        assert (took > (seconds - 1) * 0.8) == self.is_in_force, f"the bytes of {seconds} s took {took:.2f} s"
+        """One second's bytes are a burst. The second visit waits for the rest, so the next check finds nothing left over."""
+        with self.turns[node.host]:
+            before = metric(node, "piko_delayed_total", reason="bytes")
+            self.visit.but(target=f"/bytes/{self.rate * 3 // 2}").served(node)
+            self.visit.served(node)
+            delays = metric(node, "piko_delayed_total", reason="bytes") - before
+        assert (delays > 0) == self.is_in_force, f"the node counted {delays:.0f} delays"
 
     def hold(self, node):
         if not self.is_in_force:
