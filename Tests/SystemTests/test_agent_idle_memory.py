@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from peer import agent as agents
 from peer import http1
-from programs import SLOW
+from support.confinement import is_sanitized
 
 pytestmark = pytest.mark.parametrize("transport", ["mux"])
 
@@ -16,7 +16,7 @@ def kilobytes(program, file, field):
     return int(re.search(rf"{field}:\s+(\d+)", Path(f"/proc/{program.process.pid}/{file}").read_text())[1])
 
 
-@pytest.mark.skipif(SLOW > 1, reason="sanitizers keep memory of their own")
+@pytest.mark.skipif(is_sanitized(), reason="sanitizers keep memory of their own")
 def test_rare_messages_do_not_fill_the_receive_buffers(node, real_agent, real_forward, service, endpoint, transport):
     agent = real_agent(node.upstream, "tcp", endpoint, str(service(agents.echo).port))
     sizes = []

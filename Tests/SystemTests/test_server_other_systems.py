@@ -7,11 +7,12 @@ from pathlib import Path
 import pytest
 import abilities
 from peer.http1 import request, wait_until
-from programs import ROOT, SLOW, metric
+from programs import ROOT, metric
+from support.confinement import is_sanitized
 from support.tokens import SECRET, token
 
 
-@pytest.mark.skipif(SLOW > 1, reason="a sanitizer's runtime must be loaded first")
+@pytest.mark.skipif(is_sanitized(), reason="a sanitizer's runtime must be loaded first")
 @pytest.mark.parametrize("backend, transport", [(abilities.backends()[0], "direct")])
 def test_a_preloaded_library_and_a_clock_step(new_node, real_agent, service, endpoint, host, tmp_path):
     library, hours = tmp_path / "preloaded.so", tmp_path / "hours"

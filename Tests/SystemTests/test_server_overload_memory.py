@@ -17,8 +17,9 @@ import abilities
 from clusters import get, status
 from peer.http1 import Connection, request, wait_until
 from peer.http2 import CANCEL, DATA, RESET, WINDOW, connect, frame, head, message
-from programs import HEAVY, SLOW, Program, kill, metric, resident_bytes
+from programs import SLOW, Program, kill, metric, resident_bytes
 from support.admin import metrics
+from support.confinement import is_sanitized
 from support.grpc_calls import call, tool  # noqa: F401
 from support.overload import (  # noqa: F401
     BUSY, CALM, PATIENCE, browser, counted, is_served, overloaded, plain_request, share, stack, told_memory, visitor, wait_counted,
@@ -535,7 +536,7 @@ def test_stalled_transfers_stay_within_the_budget(start, share, real_agent, demo
     wait_empty(node)
 
 
-@pytest.mark.skipif(HEAVY > 1, reason="sanitizers keep freed memory")
+@pytest.mark.skipif(is_sanitized(), reason="sanitizers keep freed memory")
 @pytest.mark.parametrize("transport", ["mux", pytest.param("direct", marks=pytest.mark.soak)])
 @pytest.mark.parametrize("target", [PHOTO, "/slow/600000"])
 def test_a_crowd_of_browsers_stays_within_the_limit(start, share, target, stack):
@@ -606,7 +607,7 @@ def test_unread_responses_of_closed_connections_cost_no_neighbour(start, share, 
 # Afterwards
 
 
-@pytest.mark.skipif(HEAVY > 1, reason="sanitizers keep freed memory")
+@pytest.mark.skipif(is_sanitized(), reason="sanitizers keep freed memory")
 def test_memory_goes_back_to_the_kernel(start, share, stack):
     node = start(tls=True, limit=1 << 30)
     share(node, BUSY)
