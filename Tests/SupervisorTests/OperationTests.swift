@@ -41,8 +41,8 @@ private final class MemoryNode: RecordKeeping, UserStore {
         done(outcome)
     }
 
-    var users: [User] { UserIndex(map).sortedUsers }
-    func user(named name: String) -> User? { users.first { $0.name == name } }
+    var users: SortedList<User> { SortedList(UserIndex(map).users.values, key: \.listKey) }
+    func user(named name: String) -> User? { UserIndex(map).users(named: name).first }
     func hasRevokedUser(named name: String) -> Bool { UserIndex(map).tombstones[name] != nil }
     func status(of user: User) -> UserStatus { UserStatus(user: user, blocked: nil, online: [], lastSeen: nil) }
     func rules(admitting user: User) -> [String] { [] }
@@ -83,7 +83,29 @@ private final class MemoryNode: RecordKeeping, UserStore {
         let reply = try node.call("PUT", "users/ada", body)
         #expect(reply.status == 400)
         #expect(ErrorDocument(reply.body).field == field)
-        #expect(node.users.isEmpty && node.audited.isEmpty)
+        #expect(node.user(named: "ada") == nil && node.audited.isEmpty)
+    }
+
+    @Test(
+        arguments: [
+            ([:], ["a", "ab"], 5, "ab"), (["after": "ab"], ["b", "bb"], 5, "bb"), (["after": "aa"], ["ab", "b"], 5, "b"),
+            (["after": "b"], ["bb", "c"], 5, nil), (["after": "c"], [], 5, nil), (["search": "B", "after": "ab"], ["b", "bb"], 3, nil),
+        ] as [([String: String], [String], Int, String?)])
+    func aPageOfASortedListFollowsItsCursor(parameters: [String: String], names: [String], total: Int, next: String?) throws {
+        let query = try ListQuery(parameters.merging(["limit": "2"]) { own, _ in own })
+        var examined = 0
+        func isWanted(_ name: String) -> Bool {
+            examined += 1
+            return query.matches([name])
+        }
+        let page = query.page(SortedList(["c", "ab", "b", "a", "bb"]) { $0 }, where: isWanted) { name -> UserDocument? in
+            var document = UserDocument()
+            document.stored.name = name
+            return document
+        }
+        #expect(page.items.map(\.stored.name) == names)
+        #expect(page.total == total && page.next == next)
+        #expect(examined == (query.search.isEmpty ? 0 : 5))
     }
 
     @Test func aChangeThatANodeLacksIsStillAudited() throws {

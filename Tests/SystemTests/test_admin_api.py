@@ -331,8 +331,17 @@ def test_pages_lose_nothing_while_the_list_changes(api, kind):
     assert ([one["name"] for one in first["items"]], first["total"]) == (["p1", "p10"], 5)
     api("DELETE", f"{kind}/p10")
     rest = api("GET", f"{kind}?search=PAGES&limit=3&after={quote(first['next'])}")
-    assert ([one["name"] for one in rest["items"]], rest["next"]) == (["p2", "p3", "p4"], None)
+    assert ([one["name"] for one in rest["items"]], rest["next"], rest["total"]) == (["p2", "p3", "p4"], None, 4)
     assert api.names(f"{kind}?search=pages&state=suspended") == ["p3"]
+
+
+def test_the_next_page_has_a_revocation_that_came_meanwhile(api):
+    for name in "paged-1", "paged-3":
+        api("POST", "revocations", {"jti": name, "tenant": "*"})
+    first = api("GET", "revocations?search=paged-&limit=1")
+    api("POST", "revocations", {"jti": "paged-2", "tenant": "*"})
+    rest = api("GET", f"revocations?search=paged-&after={quote(first['next'])}")
+    assert [one["jti"] for one in first["items"] + rest["items"]] == ["paged-1", "paged-2", "paged-3"]
 
 
 def test_each_change_has_one_audit_line_without_secrets(site):

@@ -75,4 +75,39 @@ package struct ListQuery {
         page.next = selected.count > limit ? key(selected[limit - 1]) : nil
         return page
     }
+
+    /// The same for a long list. Without a search or a state, it reads only the page's items. With one, the total needs all of them.
+    package func page<Item, Shown>(_ list: SortedList<Item>, where isWanted: (Item) -> Bool, document: (Item) -> Shown?) -> Page<Shown> {
+        let found = search.isEmpty && state == nil ? list : list.filter(isWanted)
+        let candidates = found.entries(after: after ?? "").prefix(limit + 1)
+        return page(Array(candidates), total: found.count, key: { $0.key }, document: { document($0.item) })
+    }
+}
+
+/// Items in the order of their keys. A store keeps it until they change, so that all pages share one sort.
+package struct SortedList<Item> {
+    private var entries: [(key: String, item: Item)]
+
+    /// Keys must be unique, and not empty.
+    package init(_ items: some Sequence<Item>, key: (Item) -> String) {
+        entries = items.map { (key: key($0), item: $0) }.sorted { $0.key < $1.key }
+    }
+
+    fileprivate var count: Int { entries.count }
+
+    fileprivate func filter(_ isWanted: (Item) -> Bool) -> SortedList {
+        var found = self
+        found.entries = entries.filter { isWanted($0.item) }
+        return found
+    }
+
+    fileprivate func entries(after cursor: String) -> ArraySlice<(key: String, item: Item)> {
+        var low = 0
+        var high = entries.count
+        while low < high {
+            let middle = (low + high) / 2
+            if entries[middle].key <= cursor { low = middle + 1 } else { high = middle }
+        }
+        return entries[low...]
+    }
 }

@@ -10,7 +10,8 @@ import PikoServerSettings
 
 /// Where revocations are kept.
 protocol RevocationStore {
-    var revocations: [(entry: Revocation, isFinal: Bool)] { get }
+    var revocations: SortedList<Revocation> { get }
+    func isFinal(_ entry: Revocation) -> Bool
     func user(named name: String) -> User?
     func isRevoked(subject: String, ofTenant tenant: String) -> Bool
     func revoke(_ entry: Revocation, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
@@ -50,9 +51,8 @@ struct RevocationOperations: OperationSource {
     private func list(_ call: Call<NoInput, Page<RevocationDocument>>) throws {
         let query = try ListQuery(call.query)
         let page = query.page(
-            store.revocations.filter { query.matches([$0.entry.value, $0.entry.tenant]) },
-            key: { "\($0.entry.field):\($0.entry.tenant):\($0.entry.value)" },
-            document: { Self.document($0.entry, isFinal: $0.isFinal) })
+            store.revocations, where: { query.matches([$0.value, $0.tenant]) },
+            document: { Self.document($0, isFinal: store.isFinal($0)) })
         call.reply(page)
     }
 

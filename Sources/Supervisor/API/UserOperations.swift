@@ -11,7 +11,7 @@ import PikoRecords
 
 /// Where users are kept.
 protocol UserStore {
-    var users: [User] { get }
+    var users: SortedList<User> { get }
     func user(named name: String) -> User?
     func hasRevokedUser(named name: String) -> Bool
     func status(of user: User) -> UserStatus
@@ -26,6 +26,11 @@ protocol UserStore {
     func isKept(in folder: String) -> Bool
     /// Waits a little for the other nodes' records, and reads the invites that have just been written to files.
     func whenCurrent(_ run: @escaping () -> Void)
+}
+
+extension User {
+    /// Orders the list of users. Two nodes may have invited the same name.
+    var listKey: String { "\(name)!\(idText)" }
 }
 
 struct UserOperations: OperationSource {
@@ -76,10 +81,10 @@ struct UserOperations: OperationSource {
 
     private func list(_ call: Call<NoInput, Page<UserDocument>>) throws {
         let query = try ListQuery(call.query, states: UserDocument.State.words)
-        let found = store.users.filter { user in
+        func isWanted(_ user: User) -> Bool {
             query.matches([user.name, user.note, user.email] + user.hosts, state: store.status(of: user).state(at: call.now).rawValue)
         }
-        call.reply(query.page(found, key: { "\($0.name)!\($0.idText)" }, document: { document($0, at: call.now) }))
+        call.reply(query.page(store.users, where: isWanted, document: { document($0, at: call.now) }))
     }
 
     private func show(_ call: Call<NoInput, UserDocument>) throws { call.reply(document(try user(of: call), at: call.now)) }

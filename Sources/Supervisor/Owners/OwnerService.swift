@@ -84,7 +84,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     // MARK: Questions
 
-    var users: [User] { table.index.sortedUsers }
+    var users: SortedList<User> { table.userList }
 
     func user(named name: String) -> User? { table.index.users(named: name).first }
 
@@ -110,9 +110,9 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
             user: user, blocked: table.conflict(of: user), online: online, lastSeen: online.isEmpty ? presence.seen[user.id] : now / 1_000)
     }
 
-    var revocations: [(entry: Revocation, isFinal: Bool)] {
-        table.index.revocations.map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map { ($0.1, table.index.revoked.contains($0.1)) }
-    }
+    var revocations: SortedList<Revocation> { table.revocationList }
+
+    func isFinal(_ entry: Revocation) -> Bool { table.index.revoked.contains(entry) }
 
     func isRevoked(subject: String, ofTenant tenant: String) -> Bool {
         [tenant, ""].contains { table.index.isRevoked(Revocation(.subject, subject, tenant: $0)) }

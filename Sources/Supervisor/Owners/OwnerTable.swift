@@ -44,6 +44,9 @@ final class OwnerTable: NodeFeature {
     private var conflicts: [UInt64: Problem] = [:]
     /// Nil after a change. The search covers all tenants.
     private var contestedHosts: [String]?
+    /// Nil after a change, until someone asks for the list.
+    private var sortedUsers: SortedList<User>?
+    private var sortedRevocations: SortedList<Revocation>?
 
     private static let conflictsListedMax = 32
     /// More would not fit into a control message.
@@ -62,6 +65,18 @@ final class OwnerTable: NodeFeature {
 
     /// Who owns each endpoint, host and port.
     var names: OwnerMap { lifecycle.setup.owners.with(index.held) }
+
+    var userList: SortedList<User> {
+        let list = sortedUsers ?? SortedList(index.users.values, key: \.listKey)
+        sortedUsers = list
+        return list
+    }
+
+    var revocationList: SortedList<Revocation> {
+        let list = sortedRevocations ?? SortedList(index.revocations) { "\($0.field):\($0.tenant):\($0.value)" }
+        sortedRevocations = list
+        return list
+    }
 
     func start() {
         revocations.record(index.revocations, isRevoked: index.isRevoked)
@@ -103,6 +118,8 @@ final class OwnerTable: NodeFeature {
         guard keys.contains(where: { OwnerRecords.kinds.contains($0.kind) || $0.kind == .tenant }) else { return }
         let changes = index.follow(keys, in: parts.records.map)
         contestedHosts = nil
+        sortedUsers = nil
+        sortedRevocations = nil
         // First, so that an ended user is told the reason.
         if !changes.revocations.isEmpty {
             revocations.record(changes.revocations, isRevoked: index.isRevoked)
