@@ -5,6 +5,9 @@ internal import PikoMemory
 internal import PikoTelemetry
 
 enum StatusTable {
+    /// A wider cell shifts the rest of its own row. Otherwise one cell could multiply the size of a long table.
+    private static let columnWidthMax = 256
+
     /// The value as text. `name` is what the keys of a plain object are called.
     static func write(_ value: JSONValue, keys name: String) -> String {
         switch value {
@@ -49,18 +52,21 @@ enum StatusTable {
             [names.map { Diagnosis.plain($0).uppercased() }] + elements.map { StatusCSV.values(names, of: $0).map(cell) })
     }
 
-    /// Columns as wide as their widest cell.
+    /// Columns as wide as their widest cell within `columnWidthMax`.
     private static func lines(_ rows: [[String]]) -> String {
         var widths = [Int](repeating: 0, count: rows.first?.count ?? 0)
         for row in rows {
-            for column in widths.indices { widths[column] = max(widths[column], width(row[column])) }
+            for column in widths.indices {
+                let needed = width(row[column])
+                if needed <= columnWidthMax { widths[column] = max(widths[column], needed) }
+            }
         }
         let spaces = [UInt8](repeating: UInt8(ascii: " "), count: (widths.max() ?? 0) + 2)
         var text = ByteBuffer()
         for row in rows {
             for column in widths.indices {
                 text.append(row[column])
-                text.append(spaces.span.extracting(first: widths[column] - width(row[column]) + 2))
+                text.append(spaces.span.extracting(first: max(widths[column] - width(row[column]), 0) + 2))
             }
             var end = text.count
             while end > 0, text.span[end - 1] == UInt8(ascii: " ") { end -= 1 }

@@ -24,6 +24,14 @@ import Testing
         #expect((shown.count > 2) == (columns < 48))
     }
 
+    @Test(arguments: [(256, 256), (257, 4)])
+    func aVeryWideCellPadsNoOtherRowOfAFullTable(length: Int, width: Int) throws {
+        let note = String(repeating: "x", count: length)
+        let answer = try JSONValue.parse(Array(#"[{"note":"\#(note)","name":"ada"},{"note":"-","name":"bob"}]"#.utf8).span)
+        let rows = StatusTable.write(answer, keys: "name").split(separator: "\n").map(String.init)
+        #expect(rows == [TextLayout.pad("NOTE", to: width) + "  NAME", note + "  ada", TextLayout.pad("-", to: width) + "  bob"])
+    }
+
     @Test func noWidthCutsANameOrARemark() throws {
         for columns in 1...60 {
             let shown = try lines(Listing(["name", "state"], remark: "note"), Self.users, columns: columns)
