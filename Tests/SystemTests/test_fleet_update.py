@@ -160,6 +160,7 @@ def test_a_cluster_updates_its_devices_under_traffic(team, web, signer, program_
             assert status == 1
             assert found == {one.name: "updated" for one in others} | {full.name: "not allowed", offline.name: "offline"}, done
             assert "too full" in done.stdout and "step 3 of 3" in done.stderr
+            assert ": 1 device\n" in done.stderr or count >= 30
             table = run("fleet", "update", file, "--all").stdout
             assert full.name in table and offline.name in table and others[0].name not in table
 

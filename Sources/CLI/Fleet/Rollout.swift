@@ -47,7 +47,7 @@ struct Rollout {
             if results.isEmpty { throw CommandFailure("no enrolled device matches; see piko fleet list") }
             // Devices that return later follow the same steps, because those that went before may have been none.
             guard try roll(ready), config.waits, count(.offline) > 0, count(.notStarted) == 0 else { break }
-            if !isWaiting { Output.complain("waiting for \(count(.offline)) offline devices\n") }
+            if !isWaiting { Output.complain("waiting for \(Self.phrase(count(.offline), "offline device"))\n") }
             isWaiting = true
             sleep(pause)
         }
@@ -69,6 +69,8 @@ struct Rollout {
     }
 
     private func word(for result: Result) -> String { result == .done ? goal.doneWord : result.rawValue }
+
+    private static func phrase(_ count: Int, _ noun: String) -> String { count == 1 ? "1 \(noun)" : "\(count) \(noun)s" }
 
     private func count(_ result: Result) -> Int { results.values.count { $0.result == result } }
 
@@ -146,7 +148,7 @@ struct Rollout {
     }
 
     private mutating func deliver(to devices: [DeviceView], title: String) throws(CommandFailure) -> [OrderProgress.Outcome.Kind] {
-        Output.complain("\(title): \(devices.count) devices\n")
+        Output.complain("\(title): \(Self.phrase(devices.count, "device"))\n")
         let outcomes = try OrderDelivery.run(goal.action(trial: config.trial), for: devices, through: client) {
             Output.complain("\(title): \($0) of \(devices.count) finished\n")
         }
