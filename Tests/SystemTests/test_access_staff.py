@@ -285,6 +285,26 @@ def test_each_request_asks_whether_the_session_is_still_a_users(vendor):
 
 
 @pytest.mark.parametrize("verb", ["revoke", "reset"])
+def test_a_revoked_invite_is_told_so_but_not_which_tenants_exist(new_vendor, program, tmp_path, verb):
+    vendor = new_vendor.start(1)
+    vendor.customer("acme")
+    invite = vendor.user("ada", reach=["acme/*"])
+    laptop = Laptop(tmp_path, program)
+    assert laptop.log_in(vendor.first, invite).returncode == 0
+    vendor.expect(502, WEB, as_client(invite))
+    vendor.succeeds("users", verb, "ada")
+    vendor.expect(401, WEB, as_client(invite))
+
+    forged = invite.rpartition(".")[0] + "." + "A" * 43
+    for tenant in "acme", "nobody":
+        said = laptop.run("connect", f"{tenant}/db", "--stdio").stderr
+        assert "your invite is revoked" in said and "ask the operator for a new one" in said and "--reach" not in said
+        for token, hint in (invite, "the token is revoked"), (forged, None):
+            answer = vendor.get("forward.localhost", [*as_client(token), *RAW, ("x-piko-tenant-id", tenant)], "/_piko/v1/tcp/db")
+            assert (answer.status, json.loads(answer.body)["error"], answer.get("x-piko-hint")) == (401, "invalid token", hint)
+
+
+@pytest.mark.parametrize("verb", ["revoke", "reset"])
 def test_one_command_ends_streams_websockets_and_sessions_at_all_nodes(new_vendor, verb):
     vendor = new_vendor.start(3)
     backend = vendor.customer("acme")

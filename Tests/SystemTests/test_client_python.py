@@ -402,6 +402,16 @@ def test_staff_reach_a_tenant_with_their_own_login(piko, ada, cluster, web):
         with pytest.raises(piko.Refused, match="you may not reach this endpoint of .*, or there is no such tenant"):
             piko.connect(closed)
 
+    former = piko.Server(token=cluster.nodes[0].invite("former").split("~")[1])
+    cluster.nodes[0].revoke("former")
+
+    def is_told_why():
+        with pytest.raises(piko.Refused) as refusal:
+            piko.connect("north/db", server=former)
+        return "the token is revoked; ask its operator" in str(refusal.value)
+
+    wait_until(is_told_why, DEADLINE)
+
 
 def test_staff_reach_a_device_by_its_alias(ada, cluster, web, program, tmp_path):
     node = cluster.nodes[0]

@@ -236,16 +236,46 @@ extension PortAuthentication {
         reaching target: TenantTarget?, after error: AuthenticationError, _ head: borrowing Head, _ bytes: Span<UInt8>,
         _ all: Authentications
     ) throws(HTTPError) -> TokenPermission {
-        guard let target, !isClosed, all.tenants.hasUsers else { throw refusal(error, all) }
-        guard let invite = try? all.proxy.permission(head, bytes, now: SystemClock.unixSeconds), invite.isInvite else {
-            throw refusal(error, all)
-        }
-        if all.revoked.contains(invite.identity.digests, tenant: []) { throw refusal(error, all) }
+        guard let target else { throw refusal(error, all) }
+        let finding = all.findInvite(head, bytes)
+        if case .revoked = finding { throw refusal(.invalid(.revoked), all) }
+        guard case .valid(let invite) = finding, !isClosed else { throw refusal(error, all) }
         // An unknown tenant gives the same answer. "Not permitted" would reveal that this one exists.
         guard invite.tenantReach.permits(target.endpoint?.ownBytes, ofTenant: target.tenant.ownerID) else {
             throw refusal(.invalid(.noReach), all)
         }
         return invite
+    }
+}
+
+extension Authentications {
+    /// What the server's own keys say about the token of a request for a tenant.
+    fileprivate enum InviteFinding {
+        case valid(TokenPermission)
+        case revoked
+        case other
+    }
+
+    fileprivate func findInvite(_ head: borrowing Head, _ bytes: Span<UInt8>) -> InviteFinding {
+        guard tenants.hasUsers else { return .other }
+        do throws(AuthenticationError) {
+            guard let invite = try proxy.permission(head, bytes, now: SystemClock.unixSeconds), invite.isInvite else { return .other }
+            try refuseRevoked(invite)
+            return .valid(invite)
+        } catch {
+            return error == .invalid(.revoked) ? .revoked : .other
+        }
+    }
+
+    /// A revoked invite gets its hint at an unknown tenant too. Otherwise the hint would reveal which tenants exist.
+    func tenant(ofClient head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) -> Tenant? {
+        do throws(HTTPError) {
+            return try tenants.ofClient(head, bytes)
+        } catch {
+            var refusal = error
+            if refusal.status == 401, case .revoked = findInvite(head, bytes) { refusal.hint = AuthenticationError.invalid(.revoked).hint }
+            throw refusal
+        }
     }
 }
 

@@ -61,7 +61,7 @@ struct EndpointResolver {
         if !isOurs, !port.hosts.targets.isEmpty || port.claimTable.hasHosts, try readRoute(head, bytes, last, port) {
             return
         }
-        let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
+        let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications)
         let path = bytes.extracting(head.path(in: bytes))
         if ReservedPath.isReserved(path) {
             let name = try ReservedPath.tcpEndpoint(path)
@@ -145,16 +145,16 @@ struct EndpointResolver {
 
     /// Returns the tenant's name and a slash, or nothing.
     private mutating func readTenant(
-        _ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, _ tenants: TenantTable
+        _ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, _ all: Authentications
     ) throws(HTTPError) -> [UInt8] {
         guard isOurs else {
-            tenant = try tenants.ofClient(head, bytes)
+            tenant = try all.tenant(ofClient: head, bytes)
             return tenant?.prefix ?? []
         }
         let claim = try TenantTable.claim(head, bytes)
         if claim.isEmpty { return [] }
         guard !claim.contains(EndpointName.separator), let id = ReservedPath.text(claim.span) else { throw TenantTable.unknown }
-        tenant = tenants.named(id)
+        tenant = all.tenants.named(id)
         return claim + [EndpointName.separator]
     }
 

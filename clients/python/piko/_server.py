@@ -263,7 +263,7 @@ class Connector:
         hint = answer.head.get("x-piko-hint")
         if reason == "endpoint not permitted":
             hint = f"your token covers {', '.join(Claims(self.token()).endpoints[:5])}"
-        elif reason == "invalid token" and self._server.tenant_id and self._role is Role.CLIENT and Claims(self.token()).is_invite:
+        elif reason == "invalid token" and not hint and self._is_invite_at_tenant():
             # The server does not tell an unknown tenant from a closed one.
             hint = f"you may not reach this endpoint of {self._server.tenant_id}, or there is no such tenant; see {PROGRAM} status"
         elif reason in ("invalid token", "unknown tenant") and not hint and not self._server.tenant_id:
@@ -276,6 +276,9 @@ class Connector:
         if status == 503 and answer.head.get("x-piko-cause") == "draining":
             return Draining(text)
         return Outage(text) if status in (408, 500, 503) else Refused(text, status)
+
+    def _is_invite_at_tenant(self) -> bool:
+        return bool(self._server.tenant_id) and self._role is Role.CLIENT and Claims(self.token()).is_invite
 
     async def _dial(self) -> tuple[Socket, float]:
         """Also returns how long the node has for TLS and its answer."""
