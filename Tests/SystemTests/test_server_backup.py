@@ -306,6 +306,7 @@ def test_errors_say_what_is_wrong_and_change_nothing(joined, machine, tmp_path):
         ("is not a backup", "restore", tmp_path / "other", *empty.flags),
         ("No such file", "restore", tmp_path / "missing", *empty.flags),
         ("already has a node's state", "restore", file, *ours.flags),
+        (f"start it with piko server --server.state-dir {ours.state};", "restore", file, *ours.flags),
         ("another cluster", "restore", file, *theirs.flags),
         ("another cluster", "restore", file, *empty.flags, "--domain", "other.test"),
         ("proxy.tls", "restore", file, *empty.flags, "--proxy.tls.cert", tmp_path / "missing"),

@@ -36,11 +36,16 @@ struct NodeInstall {
         folder = named.isEmpty ? DomainDefaults.stateFolder(environment: isService ? [:] : environment) : named
         if let name = Self.marks.first(where: { [folder] in FileAccess.owner(of: "\(folder)/\($0)") != nil }) {
             throw CommandFailure(
-                "piko: this machine already has a node's state (\(folder)/\(name)); to replace that node, stop it and move \(folder) away")
+                """
+                piko: this machine already has a node's state (\(folder)/\(name)); if an earlier restore or join made that node, start it \
+                with \(startCommand); to replace it, stop it and move \(folder) away
+                """)
         }
         if isService { _ = try PackagedService() }
         try write(["room": [UInt8](repeating: 0, count: 2 * SharedKeys.bytesMax)]).undo()
     }
+
+    private var startCommand: String { isService ? "systemctl start piko-server" : "piko server --\(Self.folderFlag) \(folder)" }
 
     private func write(_ files: [String: [UInt8]]) throws(CommandFailure) -> FolderChange {
         try ConfigurationFile.reporting { () throws(ConfigError) in try FolderChange(writing: files, in: folder) }
@@ -70,7 +75,7 @@ struct NodeInstall {
             let config = try ConfigurationFile.load(ServerConfig.self, server, environment: [:])
             try ServerCheck.checkFiles(config)
             guard let service else {
-                let lines = note + "To start the node again later: piko server --\(Self.folderFlag) \(folder)\n"
+                let lines = note + "To start the node again later: \(startCommand)\n"
                 _ = Output.print(output.result(lines, changed: true))
                 return try CLIMain.become("piko-supervisor", words: server.words)
             }
