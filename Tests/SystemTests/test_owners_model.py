@@ -97,6 +97,14 @@ FOUND = {
     "file over tenant": [add(Kind.TENANT, "acme"), rule("acme/*"), add(Kind.FILE_TENANT, "acme")],
     "reach to all": [add(Kind.USER, "ada"), add(Kind.TENANT, "acme"), reach("*"), rule("acme/*", Effect.TOKEN)],
     "shared url": [add(Kind.TENANT, "acme"), add(Kind.TENANT, "ada"), share_url(1), share_url(0)],
+    "lifted login": [
+        add(Kind.USER, "ada"),
+        ("give_email", {"who": 0, "email": EMAILS[0], "method": "PATCH"}),
+        *(
+            ("apply_rule", {"pattern": "ada-web", "effect": effect, "keeps_others": False})
+            for effect in (Effect.TOKEN_OR_USER, Effect.TIMEOUT, Effect.TOKEN_OR_USER, Effect.TOKEN)
+        ),
+    ],
     "shut ports": [
         add(Kind.USER, "ada"),
         ("grant_and_claim", {"who": 0, "host": "shop.test", "port": 0, "is_wide": False}),

@@ -41,6 +41,8 @@ package final class PlainRule: ListedRule {
 /// What all rules of one endpoint demand.
 package struct RuleDemands {
     package let requiresToken: Bool
+    /// Whether a rule requires a token, and accepts no login in its place.
+    package let refusesUsers: Bool
     /// Whether a rule has `token: or_user`, and none has `token: required`.
     package let hasOrUserRule: Bool
     /// Whether a login or forward auth takes the place of the port's token.
@@ -55,7 +57,8 @@ package struct RuleDemands {
     package init(_ rules: [any ListedRule]) {
         let identifying = rules.filter { $0.config.hasLogin || $0.config.hasForwardAuth }
         requiresToken = rules.contains { $0.config.requiresToken }
-        hasOrUserRule = rules.contains(where: Self.opensToUsers) && !rules.contains { $0.config.requiresToken && !$0.config.acceptsUsers }
+        refusesUsers = rules.contains { $0.config.requiresToken && !$0.config.acceptsUsers }
+        hasOrUserRule = rules.contains(where: Self.opensToUsers) && !refusesUsers
         provider = rules.first { $0.config.hasLogin }?.config.login.provider
         waivesToken = !requiresToken && identifying.contains { !$0.isHidden && $0.isForOwner }
         needsHTTP = !identifying.isEmpty || rules.contains { Self.editsMessages($0.config) }

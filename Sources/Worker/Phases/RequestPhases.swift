@@ -138,8 +138,11 @@ struct RequestPhases {
             let hasTurnedPrivate = all.tenants.hasUsers && wasPublic && isPrivate
             return policy?.requiresToken != true && !(hasTurnedPrivate && port.claimTable.kind(of: endpoint.name) == .tls)
         case .identity:
-            if let userLogin, policy?.demands.acceptsUsers(among: all.visitors.providers) == true {
-                return userLogin.isStillValid(at: target, all)
+            if let userLogin, let demands = policy?.demands, demands.requiresToken, !demands.refusesUsers {
+                // Every `or_user` rule is content with a login, but not every one may waive the port's own token.
+                let satisfiesPort =
+                    demands.acceptsUsers(among: all.visitors.providers) || !Self.needsToken(nil, tenant, isStream: false, port)
+                return satisfiesPort && userLogin.isStillValid(at: target, all)
             }
             // A tenant's audience and issuer are for its own tokens.
             let keys = permission?.isInvite == true ? all.proxy : tenant?.proxy ?? all.proxy
