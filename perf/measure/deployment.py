@@ -109,17 +109,17 @@ class Deployment:
         agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS * self.replicas}}}', timeout=START_SECONDS)
         return agent
 
-    def start_first_node(self, bench: Bench, *words: object) -> tuple[Program, Path, int]:
-        """The node, its state folder and its port."""
+    def start_first_node(self, bench: Bench, *words: object, **keys: object) -> tuple[Program, Path, int]:
+        """The node, its state folder and its port. `keys` go into its file."""
         certificate, port = peer_tls.make_certificate(bench.folder), free_port()
         address = self.placement.server.address
         state = bench.folder / f"state-{bench.started}"
         # The default gossip port may be taken. Once this key is gone again, invite-node chooses the address.
         config = state.with_suffix(".yaml")
-        config.write_text(json.dumps({"cluster.gossip.bind_addr": "127.0.0.1:0"}))
+        config.write_text(json.dumps({"cluster.gossip.bind_addr": "127.0.0.1:0", **keys}))
         flags = ["--domain", DOMAIN, "--proxy.bind-addr", f"{address}:{port}", "--proxy.tls.cert", certificate, "--proxy.tls.key", certificate]
         node = self.start_node(bench, state, "--config.path", config, *flags, *words)
-        config.write_text("{}")
+        config.write_text(json.dumps(keys))
         return node, state, port
 
     def start_cluster(self, bench: Bench, *words: object) -> tuple[dict[str, Program], Path, int]:
