@@ -97,6 +97,26 @@ import Testing
         #expect(demand.level(at: start + .seconds(299)) == .heavy)
     }
 
+    /// The level after so many short streams.
+    private func level(after count: Int, _ demand: inout DataDemand, at now: Instant) -> DataDemand.Level {
+        for _ in 0..<count {
+            demand.noteStream(now: now)
+            demand.note(StreamExtent(bytes: 262_143, age: .milliseconds(1_999)), now: now)
+        }
+        return demand.level(at: now)
+    }
+
+    /// A long stream counts until sixteen short ones have followed, and a large one for five minutes.
+    @Test(arguments: [(0, 2_000, DataDemand.Level.none), (262_144, 1, .heavy)])
+    func shortStreamsInARowNeedNoConnections(bytes: Int, milliseconds: Int, afterSixteenMore: DataDemand.Level) {
+        var demand = DataDemand()
+        var levels = [15, 1, 1_000].map { level(after: $0, &demand, at: start) }
+        demand.note(StreamExtent(bytes: UInt64(bytes), age: .milliseconds(milliseconds)), now: start)
+        levels += [0, 15, 1].map { level(after: $0, &demand, at: start) }
+        levels += [299, 300].map { level(after: 1, &demand, at: start + .seconds($0)) }
+        #expect(levels == [.heavy, .none, .none, .heavy, .heavy, afterSixteenMore, afterSixteenMore, .none])
+    }
+
     @Test(arguments: [
         (0, DataDemand.Level.none, 0, 0), (511, .busy, 0, 1), (400, .busy, 4, 10), (400, .busy, 14, 0), (600, .busy, 0, 0),
         (600, .heavy, 3, 424), (2_000, .heavy, 1, 0), (2_000, .heavy, 0, 1),

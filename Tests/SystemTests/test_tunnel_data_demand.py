@@ -9,6 +9,7 @@ from peer import agent as agents
 from peer import direct, http1, websocket
 from peer.http1 import request, response, wait_until
 from programs import SLOW, metric
+from support.forward import TcpTunnel
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 AUTO = ("--connect.transport", "auto")
@@ -63,6 +64,36 @@ def test_a_running_download_makes_room_beside_it(new_node, real_agent, service, 
         finish.set()
         client.join()
     assert answers[0].status == 200
+
+
+@pytest.mark.also_tls
+@pytest.mark.parametrize("size", [1, 150_000], ids=["long", "large"])
+def test_short_tcp_streams_use_the_session_until_another_kind_runs(new_node, real_agent, service, endpoint, size):
+    node = new_node(workers=1)
+    real_agent(node.upstream, "tcp", endpoint, service(agents.echo).port, *AUTO)
+
+    def echo(count):
+        client = TcpTunnel(node, endpoint)
+        client.send(bytes(count))
+        assert client.read_exactly(count) == bytes(count)
+        return client
+
+    def use_only_the_session():
+        before = metric(node, "piko_direct_streams_total")
+        for _ in range(30):
+            client = echo(1)
+            client.send(b"", websocket.CLOSE)
+            client.read_to_close()
+            client.connection.close()
+        return metric(node, "piko_direct_streams_total") == before and data_connections(node) == 0
+    wait_until(use_only_the_session, 20 * SLOW, "short streams without data connections")
+    with echo(size).connection:
+        wait_until(lambda: data_connections(node) > 0, 10 * SLOW, "a spare connection")
+    # A large stream counts for minutes.
+    if size == 1:
+        wait_until(use_only_the_session, 20 * SLOW, "short streams without data connections again")
+    else:
+        assert not any(use_only_the_session() for _ in range(3))
 
 
 @pytest.mark.soak

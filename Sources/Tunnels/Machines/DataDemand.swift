@@ -27,6 +27,8 @@ struct DataDemand {
     private static let requestsTime = Duration.seconds(60)
     private static let streamTime = Duration.seconds(120)
     private static let transferTime = Duration.seconds(300)
+    /// After this many short TCP streams in a row, streams don't count. Each would use up a connection, which costs more than its bytes.
+    private static let shortStreamsMin = 16
     /// A large transfer counts for a second per kilobyte. Idle connections then cost a fraction of its bytes.
     private static let bytesPerSecond: UInt64 = 1_000
     private static let secondsMax: UInt64 = 86_400
@@ -43,11 +45,16 @@ struct DataDemand {
     private var bytes: UInt64 = 0
     private var busyUntil = Instant(nanoseconds: 0)
     private var heavyUntil = Instant(nanoseconds: 0)
+    private var streamsUntil = Instant(nanoseconds: 0)
+    private var shortStreams = 0
     /// Until then, every miss opens a connection.
     private var hotUntil = Instant(nanoseconds: 0)
     private var ignoredMisses = 0
 
-    func level(at now: Instant) -> Level { now < heavyUntil ? .heavy : now < busyUntil ? .busy : .none }
+    func level(at now: Instant) -> Level {
+        let expectsLongStream = now < streamsUntil && shortStreams < Self.shortStreamsMin
+        return now < heavyUntil || expectsLongStream ? .heavy : now < busyUntil ? .busy : .none
+    }
 
     /// Counts a request that came through the session, and returns whether it opens a connection. A connection lands at any worker,
     /// and with TLS it can't move. So on a large server, most never meet a visitor. `unused` includes those that are being opened.
@@ -61,7 +68,7 @@ struct DataDemand {
         return true
     }
 
-    /// A request arrived, by either transport.
+    /// An HTTP request arrived, by either transport.
     mutating func noteRequest(now: Instant) {
         advance(now)
         requests += 1
@@ -81,7 +88,13 @@ struct DataDemand {
     }
 
     /// A raw stream or an upgrade began. Its size is unknown, and so is that of the next one.
-    mutating func noteStream(now: Instant) { heavyUntil = max(heavyUntil, now + Self.streamTime) }
+    mutating func noteStream(now: Instant) { streamsUntil = now + Self.streamTime }
+
+    /// A TCP stream has ended, or is no longer short.
+    mutating func note(_ stream: StreamExtent, now: Instant) {
+        shortStreams = stream.isShort ? shortStreams + 1 : 0
+        if stream.isLarge { heavyUntil = max(heavyUntil, now + Self.transferTime) }
+    }
 
     /// The session lost a packet on a long path, and its requests overlap. Each loss delays all of them by a round trip.
     mutating func noteLoss(now: Instant) { becomeHot(until: now + Self.transferTime) }

@@ -50,6 +50,9 @@ package final class TCPService: TunnelService {
 
 /// A stream of the tunnel whose connection to the service is being made. Nothing is read from it until then.
 private final class TCPConnection: ChannelDelegate, DrainableConnection {
+    /// How often a stream is measured while it is short.
+    private static let measureInterval = Duration.milliseconds(200)
+
     private let service: TCPService
     private var channel: Channel
     private let owner: any StreamOwner
@@ -61,6 +64,8 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
     private var early: [UInt8]
     private let started: Instant
     private var dial: Dial?
+    private var relay: Relay?
+    private var measureTimer: CallbackTimer?
     /// The client finished before the service was reached.
     private var hasEnded = false
 
@@ -82,6 +87,8 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
         owner.add(self)
         owner.exchangeBegan()
         owner.becameRaw()
+        measureTimer = CallbackTimer(service.loop) { [unowned self] in measure() }
+        measureTimer?.schedule(after: Self.measureInterval)
         channel.delegate = self
         channel.resetIfDropped()
         channel.pauseReading()
@@ -127,10 +134,28 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
             var outcome = outcome
             outcome.leftBytes &+= UInt64(waiting.count)
             log("connection closed", outcome: outcome)
-            owner.remove(self)
+            end()
         }
+        self.relay = relay
         relay.start()
         if hasEnded { relay.channelEnded(channel) }
+    }
+
+    private var extent: StreamExtent {
+        let (received, sent) = relay?.carriedBytes ?? (0, 0)
+        return StreamExtent(bytes: received &+ sent, age: service.loop.now - started)
+    }
+
+    /// Reports a long or large stream while it runs, so that the next one finds a data connection.
+    private func measure() {
+        if extent.isShort { measureTimer?.schedule(after: Self.measureInterval) } else { owner.measured(extent) }
+    }
+
+    private func end() {
+        measureTimer = nil
+        owner.measured(extent)
+        relay = nil
+        owner.remove(self)
     }
 
     /// Tells the service who the client is. It connected to the server, which does not say where: so the service's own address stands
@@ -158,7 +183,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
         } else {
             channel.abort()
         }
-        owner.remove(self)
+        end()
     }
 
     /// Answers the server's question.
@@ -189,7 +214,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
         self.channel.abort()
         dial?.cancel()
         dial = nil
-        owner.remove(self)
+        end()
     }
 
     /// Bytes that were on their way when reading stopped.

@@ -183,6 +183,8 @@ final class DataConnection: ChannelDelegate, StreamOwner {
 
     func carried(bodyBytes: UInt64) { pool.carried(bodyBytes: bodyBytes) }
 
+    func measured(_ stream: StreamExtent) { pool.measured(stream) }
+
     private func beUsed() {
         guard countsAsIdle else { return }
         countsAsIdle = false

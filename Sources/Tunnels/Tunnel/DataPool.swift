@@ -111,7 +111,7 @@ final class DataPool {
 
     /// A stream or an exchange came through the session: no data connection was at hand.
     func missed() {
-        demand.noteRequest(now: loop.now)
+        if service.isHTTP { demand.noteRequest(now: loop.now) }
         guard !isSurplus else { return }
         // A raw stream is a visitor's whole connection, and may carry any amount.
         let alwaysOpens = isEager || !service.isHTTP
@@ -122,13 +122,18 @@ final class DataPool {
     /// A stream, of whatever way, carries bytes until its end.
     func consumed() {
         demand.noteStream(now: loop.now)
-        send(.consumed)
+        if !isSurplus { send(.consumed) }
     }
 
     /// An exchange of either transport has carried this many bytes of bodies.
-    func carried(bodyBytes: UInt64) {
+    func carried(bodyBytes: UInt64) { openIfItNowPays { demand.noteBodies(bodyBytes, now: loop.now) } }
+
+    /// A TCP stream of either transport has ended, or is no longer short.
+    func measured(_ stream: StreamExtent) { openIfItNowPays { demand.note(stream, now: loop.now) } }
+
+    private func openIfItNowPays(after change: () -> Void) {
         let wasSurplus = isSurplus
-        demand.noteBodies(bodyBytes, now: loop.now)
+        change()
         if wasSurplus, !isSurplus { send(.missed) }
     }
 
@@ -162,7 +167,7 @@ final class DataPool {
         if isZeroCopy { atHome.remove(ObjectIdentifier(connection)) }
         used()
         if connection.node != sessionNode { usedElsewhere() }
-        demand.noteRequest(now: loop.now)
+        if service.isHTTP { demand.noteRequest(now: loop.now) }
         send(.taken)
     }
 

@@ -27,9 +27,12 @@ package protocol StreamOwner: AnyObject {
     func leftTLS(for socket: Stream)
     /// The size of an HTTP exchange that is about to end.
     func carried(bodyBytes: UInt64)
+    /// A TCP stream has ended, or is no longer short.
+    func measured(_ stream: StreamExtent)
 }
 
 extension StreamOwner {
     package func leftTLS(for socket: Stream) {}
     package func carried(bodyBytes: UInt64) {}
+    package func measured(_ stream: StreamExtent) {}
 }

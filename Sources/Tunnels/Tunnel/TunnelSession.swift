@@ -204,6 +204,8 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     func carried(bodyBytes: UInt64) { listener.pool?.carried(bodyBytes: bodyBytes) }
 
+    func measured(_ stream: StreamExtent) { listener.pool?.measured(stream) }
+
     func becameRaw() {
         noteUse()
         if !isRetired { listener.streamBecameRaw() }
