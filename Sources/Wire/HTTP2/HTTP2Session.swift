@@ -21,7 +21,7 @@ public final class HTTP2Session {
         var isSending: Bool = false
         var isReceiving: Bool = false
         var sendWindow: Int = 0
-        /// What the peer may still send.
+        /// What the peer may still send, without the head start.
         var receiveWindow: Int = HTTP2Limits.streamWindow
         /// Bytes that were passed on and that the peer has not been given back yet.
         var consumed: Int = 0
@@ -52,6 +52,7 @@ public final class HTTP2Session {
     var list: FieldList = FieldList()
     var streams: [Stream] = []
     var streamLimit: HTTP2StreamLimit
+    private(set) var headStart: HTTP2HeadStart = HTTP2HeadStart()
     private var freeSlots: [Int] = []
     /// The highest stream that was opened, the highest that we accepted, and the highest that we reset.
     var lastOpened: Int = 0
@@ -81,12 +82,16 @@ public final class HTTP2Session {
             role == .server ? [(.maxConcurrentStreams, limits.streamsMax), (.enableConnectProtocol, 1)] : [(.enablePush, 0)]
         settings.append((.maxHeaderListSize, limits.headerListBytesMax))
         if limits.savesMemory { settings.append((.initialWindowSize, limits.firstWindow)) }
+        writeSettings(settings)
+        HTTP2Frame.write(.windowUpdate, stream: 0, number: HTTP2Limits.connectionWindow - HTTP2Limits.streamWindow, into: &output)
+    }
+
+    private func writeSettings(_ settings: [(HTTP2Frame.Setting, Int)]) {
         HTTP2Frame.writeHeader(.settings, length: settings.count * 6, into: &output)
         for (setting, value) in settings {
             output.appendBigEndian(setting.rawValue, count: 2)
             output.appendBigEndian(value, count: 4)
         }
-        HTTP2Frame.write(.windowUpdate, stream: 0, number: HTTP2Limits.connectionWindow - HTTP2Limits.streamWindow, into: &output)
     }
 
     /// Whether the bytes begin with the preface's first line, at which an HTTP/1.1 parser stops, and no field follows it.
@@ -112,13 +117,13 @@ public final class HTTP2Session {
         if exchange(&streams[slot].isQuiet, with: isQuiet) != isQuiet { streamLimit.quiet += isQuiet ? 1 : -1 }
     }
 
-    /// Tells the client if its limit has changed. Call it before `output` is sent.
-    public func announceStreamLimit() {
+    /// Tells the client if its limit on streams or its first window has changed. Call it before `output` is sent.
+    public func announceSettings(isShortOfMemory: Bool) {
         guard role == .server, phase == .open else { return }
-        if streamLimit.adjust() {
-            HTTP2Frame.writeHeader(.settings, length: 6, into: &output)
-            output.appendBigEndian(HTTP2Frame.Setting.maxConcurrentStreams.rawValue, count: 2)
-            output.appendBigEndian(streamLimit.announced, count: 4)
+        if streamLimit.adjust() { writeSettings([(.maxConcurrentStreams, streamLimit.announced)]) }
+        if headStart.adjust(heldBytes: heldBytes, isShortOfMemory: isShortOfMemory) {
+            writeSettings([(.initialWindowSize, limits.firstWindow + headStart.announced)])
+            streamLimit.awaitAcknowledgement()
         }
         // A client that obeys the limit queues its next request in silence, so this is the only sign.
         if streamLimit.becameFull(with: streamCount) {
@@ -149,6 +154,7 @@ public final class HTTP2Session {
         let stream: Stream = streams[slot]
         if stream.id != 0, stream.isSending || stream.isReceiving { writeReset(stream.id, code) }
         growth -= stream.growth
+        headStart.earn(stream.growth)
         setQuiet(slot, false)
         headBytes -= stream.headBytes
         heldBytes -= stream.heldBytes

@@ -32,6 +32,9 @@ struct HTTP2StreamLimit {
         held < highest && held - quiet < base + Self.step && (held < binding || open() < binding)
     }
 
+    /// Acknowledgements don't say which SETTINGS they answer, so every one that we send must be counted.
+    mutating func awaitAcknowledgement() { unacknowledged += 1 }
+
     mutating func settingsAcknowledged() {
         unacknowledged = max(0, unacknowledged - 1)
         if unacknowledged == 0 { binding = announced }
@@ -43,7 +46,7 @@ struct HTTP2StreamLimit {
         guard target != announced, abs(target - announced) >= Self.step || target == highest else { return false }
         announced = target
         binding = max(binding, target)
-        unacknowledged += 1
+        awaitAcknowledgement()
         return true
     }
 
