@@ -90,7 +90,7 @@ private final class Tunnel: DatagramDelegate, DatagramPortOwner {
     var source: SocketAddress?
 
     init(_ loop: Loop) {
-        context = DatagramContext(loop, counters: Counters(), flowsMax: 100)
+        context = DatagramContext(loop, counters: Counters(), flowsMax: 2_000)
         service = ServiceFlows(context)
     }
 
@@ -135,6 +135,35 @@ private final class Tunnel: DatagramDelegate, DatagramPortOwner {
             peer.send(Span(), to: source)
         }
         #expect(tunnel.context.flowCount == 0)
+        peer.close()
+    }
+
+    /// Without the quarantine, about a dozen of the second round's ports would repeat one of the first.
+    @Test func newFlowsAvoidTheSourcePortsOfShortFlows() throws {
+        let (loop, loopback) = (try Loop(backend: .auto), SocketAddress(ipv4: 0x7f00_0001, port: 0))
+        let (tunnel, peer) = (Tunnel(loop), try DatagramSocket(loop, adopting: DatagramSocket.bind(loopback), bytesMax: 64))
+        let bound = try DatagramBatch.bind(loopback)
+        let address = SocketAddress.name(of: bound.raw) ?? loopback
+        let port = try DatagramPort(tunnel.context, socket: bound)
+        (peer.delegate, port.owner) = (tunnel, tunnel)
+        port.reset(keys: keys)
+        tunnel.service.use([try #require(peer.address)])
+        var sourcePorts: [Set<UInt16>] = [[], []]
+        for round in sourcePorts.indices {
+            for _ in 0..<600 {
+                let client = try DatagramSocket(loop, adopting: DatagramSocket.bind(loopback), bytesMax: 64)
+                tunnel.source = nil
+                client.send(Span(), to: address)
+                try #require(loop.turn { tunnel.source != nil })
+                sourcePorts[round].insert(try #require(tunnel.source).port)
+                client.close()
+            }
+            port.endFlows { _ in true }
+            #expect(loop.turn { tunnel.context.flowCount == 0 })
+        }
+        #expect(sourcePorts[0].intersection(sourcePorts[1]).isEmpty)
+        #expect(loop.skip { tunnel.streams == 0 })
+        _ = port.handOver()
         peer.close()
     }
 }

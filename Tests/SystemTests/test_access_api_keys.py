@@ -52,6 +52,19 @@ def test_a_key_admits_and_stays_with_the_agent(node, host, guarded):
     assert "four plain" not in agent.log + agent.output + node.log
 
 
+@pytest.mark.parametrize("transport", ["direct"])
+def test_a_key_undoes_no_other_change_to_the_headers(node, real_agent, service, endpoint, host, tmp_path):
+    recorder = agents.Recorder()
+    flags = ["--basic-auth", f"guest:{PASSWORD}", "--secret-link", "1d", "--host-header", "rewrite"]
+    real_agent(node.upstream, "http", endpoint, service(recorder).port, *flags, environment={"STATE_DIRECTORY": str(tmp_path)})
+    (file,) = tmp_path.glob("links/*.json")
+    link = json.loads(file.read_text())["key"]
+    headers = [("x-piko-password", KEY), ("Cookie", f"__Host-secret-link-new={link}"), ("Origin", f"http://{host}")]
+    assert request(node.proxy, host=host, headers=headers).status == 200
+    [seen] = recorder.requests
+    assert (seen.all("x-piko-password"), seen.all("cookie"), len(seen.all("origin"))) == ([], [], 1)
+
+
 def test_a_wrong_key_is_a_wrong_password(node, host, guarded):
     _, seen = guarded
     usual = request(node.proxy, host=host, headers=list(basic("guest:other").items()))

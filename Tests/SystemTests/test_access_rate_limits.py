@@ -1,5 +1,6 @@
 """Limits of bytes a second, and of those who come without a token; and that a client that floods the node harms nobody else."""
 
+import asyncio
 import threading
 import time
 
@@ -60,6 +61,16 @@ def test_bytes_of_a_tenant_a_second(new_node, agent, endpoint, host, way):  # no
     delayed = counter(node, "piko_delayed_total", reason="bytes")
     work("beta")
     assert counter(node, "piko_delayed_total", reason="bytes") == delayed > 0
+
+
+def test_an_upload_goes_on_after_its_service_was_slower_than_the_rate(new_node, agent, host):  # noqa: F811
+    async def late(stream):
+        await asyncio.sleep(0.5)
+        await agents.Recorder()(stream)
+    node = new_node(workers=1, config=limited(1_000_000_000))
+    agent(node, "acme", late)
+    # More than the buffers on the way can hold.
+    assert request(node.proxy, "POST", headers=of("acme"), host=host, body=bytes(16 << 20), timeout=10 * SLOW).status == 200
 
 
 @pytest.mark.parametrize("transport", ["direct"])

@@ -6,9 +6,10 @@ import signal
 import subprocess
 
 from peer import agent as agents
-from peer.http1 import request, wait_until
+from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW
 from support.inspected import INSPECT, Inspector
+from support.logins import WEBSOCKET
 
 
 def run(*words):
@@ -52,13 +53,29 @@ def test_password_file_is_reloaded(node, program, service, endpoint, host, tmp_p
     password = made.stderr.split()[-1]
     assert password not in made.stdout
     (tmp_path / "users").write_text(made.stdout)
-    agent = program("agent", "http", endpoint, service().port, "--connect.url", node.upstream_url, "--basic-auth-file", tmp_path / "users")
+    port = service(agents.demo).port
+    agent = program("agent", "http", endpoint, port, "--connect.url", node.upstream_url, "--basic-auth-file", tmp_path / "users")
     agent.wait_log("connected")
 
+    def login(text):
+        return ("Authorization", "Basic " + base64.b64encode(f"ann:{text}".encode()).decode())
+
     def status(text):
-        return request(node.proxy, host=host, headers=[("Authorization", "Basic " + base64.b64encode(f"ann:{text}".encode()).decode())]).status
+        return request(node.proxy, host=host, headers=[login(text)]).status
+
+    def reload(users):
+        mark = agent.mark()
+        (tmp_path / "users").write_text(users)
+        agent.send_signal(signal.SIGHUP)
+        agent.wait_log("listener ended", after=mark)
+
     assert (status(password), status("wrong")) == (200, 401)
-    (tmp_path / "users").write_text("# nobody\n")
-    agent.send_signal(signal.SIGHUP)
-    agent.wait_log("listener ended")
-    assert status(password) == 401
+    remade = run("password", "ann")
+    new_password = remade.stderr.split()[-1]
+    with Connection(node.proxy) as stream:
+        assert stream.request("GET", "/ws", [*WEBSOCKET, login(password)], host=host).status == 101
+        reload(remade.stdout)
+        assert stream.ends(10 * SLOW)
+    assert (status(new_password), status(password)) == (200, 401)
+    reload("# nobody\n")
+    assert status(new_password) == 401

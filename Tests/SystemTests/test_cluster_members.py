@@ -361,6 +361,19 @@ def test_a_single_servers_totals_become_the_clusters(site):
     site.check()
 
 
+def test_a_tenants_last_requests_are_billed_when_its_name_is_reused(site):
+    site = site(2)
+    node = site.cluster.nodes[0]
+    agent = site.connect(node)
+    # Nothing reads the totals here, because that would count the requests.
+    site.visit(node, 3)
+    agent.stop()
+    site.api()("DELETE", "tenants/acme")
+    site.api()("PUT", "tenants/acme", {})
+    billed = {name: row["requests"] for name, row in usage(node).items() if row["requests"]}
+    assert [(name.partition("-")[0], count) for name, count in billed.items()] == [("acme/closed", 3)]
+
+
 def test_a_tenant_inherits_no_total_from_an_earlier_one(joined, program, service, tmp_path):
     file, text = tmp_path / "tenants/acme.yaml", json.dumps({"auth": {"hmac_secret_key": SECRET}, "public": True})
     file.parent.mkdir()

@@ -12,7 +12,7 @@ import h2.connection
 import h2.events
 import pytest
 from peer import agent as agents
-from peer.http1 import Connection
+from peer.http1 import Connection, read_message, request, response
 from peer.secure import context_of, like
 from programs import SLOW, metric
 
@@ -120,3 +120,14 @@ def test_each_client_gets_its_own_bytes(new_node, real_agent, real_forward, serv
     failures = [repr(run.exception()) for run in runs if run.exception()]
     assert not failures, "\n".join([*failures, f"{metric(node, 'piko_tls_handshakes_failed_total'):g} handshakes failed", node.tail(20)])
     assert not node.logged("worker ended"), node.tail(60)
+
+
+def test_the_rest_of_an_overlong_response_reaches_no_other_client(node, tunnel, host):
+    async def handler(stream):
+        await read_message(stream)
+        await stream.write(response(body=b"own") + b"the surplus begins")
+        await read_message(stream)
+        await stream.write(response(body=b"the surplus goes on"))
+    tunnel(node, handler)
+    for _ in range(6):
+        assert request(node.proxy, host=host).body == b"own"

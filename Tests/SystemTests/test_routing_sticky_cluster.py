@@ -118,6 +118,21 @@ def test_the_clients_of_a_killed_node_fail_over(site, replicas, affinity):
     assert {answer for client in clients for answer in answers(client, site.nodes[1:])} == {"b"}
 
 
+def test_other_nodes_wait_longer_for_a_replica_whose_node_drains(site, replicas):
+    site = site("cookie")
+    draining, other, _ = site.nodes
+    leaving = site.agent(replicas.port("a"), at=draining)
+    site.agent(replicas.port("b"), at=other)
+    site.wait_listeners(2)
+    client = next(client for client, name in clients_of("ab", site).items() if name == "a")
+    assert command(draining, "drain")[0] == 0
+    leaving.kill()
+    wait_until(lambda: not listener_notes(other, draining), DEADLINE, "the replica to be gone")
+    # The wait is 10 s after a drain, and otherwise 2 s.
+    with pytest.raises(TimeoutError):
+        request(other.proxy, headers=list(client.headers.items()), timeout=3)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("affinity", MODES)
 def test_a_node_passes_no_request_to_a_replica_that_it_knows_to_be_silent(site, replicas, affinity):

@@ -136,6 +136,21 @@ def test_the_deadline_stays_and_cuts_only_what_was_running(new_node, real_agent,
 
 
 @pytest.mark.parametrize("transport", ["mux"])
+def test_a_short_deadline_asks_agents_to_reconnect_before_it_cuts(new_node, tunnel):
+    """Without a deadline, they are asked after a second. A busy machine may need several attempts."""
+    node = new_node(config="reload: {drain_timeout: 800ms}\n")
+
+    def is_asked():
+        session = tunnel(node, judged=False, headers=[("User-Agent", "piko/0.2.0")]).session
+        changed(node, "new workers")
+        wait_until(lambda: session.go_away_received is not None or session.ended, 20 * SLOW, "the request to reconnect")
+        # The cut sends that request too, but leaves no time.
+        time.sleep(0.15)
+        return not session.ended
+    assert any(is_asked() for _ in range(4))
+
+
+@pytest.mark.parametrize("transport", ["mux"])
 def test_an_agent_that_stays_counts_for_its_quota_again(new_node, tunnel):
     node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET])
 
