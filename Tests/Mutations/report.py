@@ -17,7 +17,7 @@ def verdict(progress: Progress, switch: int) -> tuple[str, str]:
         return "undecided", f"{affected - remaining} of {affected} affected tests passed, and the others have not run"
     if affected:
         return "survived", f"every affected test passed ({affected})"
-    return "unreached", "no test gets here in a state in which the switch changes anything"
+    return "survived unreached", "no test runs this code with an input for which the switch changes it"
 
 
 def print_report(progress: Progress, switches: list[Switch]) -> None:
@@ -28,9 +28,9 @@ def print_report(progress: Progress, switches: list[Switch]) -> None:
         counts[kind] += 1
         if kind != "caught":
             print(f"{switch}\n    {kind}: {reason}")
-    survivors = counts["survived"] + counts["unreached"]
+    unreached = counts["survived unreached"]
     print(f"\nSwitches: {len(switches)}. Caught: {counts['caught']} ({counts['caught'] / len(switches):.0%}). "
-          f"Survivors: {survivors}, of which no test reaches {counts['unreached']}. Undecided: {counts['undecided']}.")
+          f"Survivors: {counts['survived'] + unreached}, of which no test reaches {unreached}. Undecided: {counts['undecided']}.")
     if progress.unreliable:
         print("These tests do not pass without a switch, and were left out:", *sorted(progress.unreliable), sep="\n    ")
     if counts["undecided"]:

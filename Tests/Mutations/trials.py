@@ -17,11 +17,17 @@ RECORDING_SECONDS_MAX = 3600
 
 def find_groups(prefixes: list[str]) -> list[Group]:
     """The suites and files whose names start with one of the prefixes. A prefix with `::` names a single system test."""
-    names = unit_suites() + sorted(file.name for file in SYSTEM_TESTS.glob("test_*.py"))
+    suites = unit_suites()
+    names = suites + sorted(file.name for file in SYSTEM_TESTS.glob("test_*.py"))
     chosen: list[str] = []
     for prefix in prefixes:
         file, separator, _ = prefix.partition("::")
-        matches = [prefix] if separator and file in names else [name for name in names if name.startswith(prefix)]
+        if prefix == "unit":
+            matches = suites
+        elif separator and file in names:
+            matches = [prefix]
+        else:
+            matches = [name for name in names if name.startswith(prefix)]
         if not matches:
             raise Failure(f"--tests: no unit suite or file of system tests starts with '{prefix}'; see --help for examples")
         chosen += matches

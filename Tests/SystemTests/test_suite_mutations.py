@@ -96,7 +96,7 @@ def test_the_switchboard_reports_each_mark_once(tmp_path):
 
 def test_a_survivor_passes_all_affected_tests_cheapest_first(progress):
     assert try_to_the_end(progress, lambda name, on: False) == [[UNIT.name], [QUICK, SLOW], [LONG]]
-    assert [verdict(progress, number)[0] for number in (0, 1)] == ["survived", "unreached"]
+    assert [verdict(progress, number)[0] for number in (0, 1)] == ["survived", "survived unreached"]
 
 
 def test_the_first_failure_ends_the_trial(progress):
