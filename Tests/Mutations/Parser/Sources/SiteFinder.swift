@@ -21,9 +21,9 @@ final class SiteFinder: SyntaxVisitor {
     private var handled: Set<SyntaxIdentifier> = []
 
     private static let comparisons: Set = ["==", "!=", "===", "!==", "<", "<=", ">", ">="]
-    /// No test should notice that one of these calls is missing.
+    /// These calls never return, or no test should notice that they are missing.
     private static let ignoredCalls: Set = [
-        "assert", "assertionFailure", "precondition", "preconditionFailure", "fatalError", "reserveCapacity", "debug",
+        "assert", "assertionFailure", "precondition", "preconditionFailure", "fatalError", "exit", "reserveCapacity", "debug",
     ]
 
     override func visit(_ node: AttributeSyntax) -> SyntaxVisitorContinueKind { .skipChildren }
