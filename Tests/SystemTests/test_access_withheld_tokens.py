@@ -10,6 +10,7 @@ import pytest
 from peer import http1, http2
 from peer.agent import Recorder
 from peer.http1 import wait_until
+from peer.records import file_of, record
 from support import releases
 from support.api import Api, new_key
 from support.domain import succeeds
@@ -194,6 +195,27 @@ def test_a_device_gets_no_token(site, tmp_path):
     site.wait_for(site.endpoint)
     assert not site.gets(site.endpoint, f"Bearer {site.signed()}")
     site.assert_applications_keep_theirs(site.endpoint)
+
+
+@pytest.mark.parametrize("way", ["mux", "direct"])
+def test_a_device_gets_no_token_while_its_fleet_has_no_record(tmp_path_factory, program, service, way):
+    """Every fleet begins that way. Here it lasts, because the server has no room for another fleet."""
+    folder = tmp_path_factory.mktemp("full")
+    (folder / "state").mkdir(0o700)
+    (folder / "state" / "records").touch(0o600)
+    (folder / "state" / "records").write_bytes(file_of(record(f"old{number} key", b"true", kind="fleet") for number in range(4_096)))
+    (folder / "fleet.key").write_text(succeeds("token", "key"))
+    (folder / "enrol.token").write_text(succeeds("fleet", "key", "--key-file", folder / "fleet.key", "--prefix", "pump"))
+    node = Member(folder, "--fleet.key-file", folder / "fleet.key")
+    try:
+        flags = [*node.agent_flags(), "--enrol.token-file", folder / "enrol.token", "--state-dir", folder / "device"]
+        device = program("agent", "http", "{device}", service(Recorder(echo)).port, *flags, "--connect.transport", way)
+        endpoint = device.wait_log("^connected")["endpoint-id"]
+        signed = token((node.state / "clients.key").read_text().strip())
+        for _ in range(20):
+            assert json.loads(node.get(endpoint, headers=bearer(signed)).body) == []
+    finally:
+        node.stop()
 
 
 def test_forward_auth_follows_the_owner_of_each_service(site):

@@ -174,7 +174,9 @@ final class Authentications {
     }
 
     /// Whether the tunnel's agent is an enrolled device.
-    func isDevice(_ tunnel: Tunnel) -> Bool { devices.hasKey(tunnel.token.digests.key, of: tunnel.endpoint.tenant) }
+    func isDevice(_ tunnel: Tunnel) -> Bool { isDevice(tunnel.token.digests, at: tunnel.endpoint) }
+
+    func isDevice(_ token: TokenDigests, at endpoint: Endpoint) -> Bool { devices.hasKey(token.key, of: endpoint.tenant) }
 
     /// Whom requests without a valid token are counted for.
     func subject(of address: IPAddress) -> QuotaSubject { TokenSubject(key: subjectKey).strangers(address) }

@@ -32,9 +32,15 @@ enum TokenGuard {
         let now = SystemClock.unixSeconds
         switch all.proxy.holder(of: token, now: now) {
         case .user: return true
-        case .other: return client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) != .operator
+        case .other: return !isOperators(endpoint, of: client)
         case nil: return all.upstream.holder(of: token, now: now) == .user
         }
+    }
+
+    /// The map of owners learns of a fleet only after its first device has connected, so the agent's own token counts too.
+    private static func isOperators(_ endpoint: Endpoint, of client: ProxyConnection) -> Bool {
+        if let agent = client.router.route.servedBy, client.port.authentications.isDevice(agent.token, at: endpoint) { return false }
+        return client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) == .operator
     }
 
     /// A token with a wrong scheme, or with none, is worth as much to whoever gets it.
