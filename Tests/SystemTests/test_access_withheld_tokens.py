@@ -197,25 +197,44 @@ def test_a_device_gets_no_token(site, tmp_path):
     site.assert_applications_keep_theirs(site.endpoint)
 
 
-@pytest.mark.parametrize("way", ["mux", "direct"])
-def test_a_device_gets_no_token_while_its_fleet_has_no_record(tmp_path_factory, program, service, way):
-    """Every fleet begins that way. Here it lasts, because the server has no room for another fleet."""
+@pytest.fixture(scope="module")
+def full_cluster(tmp_path_factory):
+    """It has no room for the record of another fleet."""
     folder = tmp_path_factory.mktemp("full")
-    (folder / "state").mkdir(0o700)
-    (folder / "state" / "records").touch(0o600)
-    (folder / "state" / "records").write_bytes(file_of(record(f"old{number} key", b"true", kind="fleet") for number in range(4_096)))
-    (folder / "fleet.key").write_text(succeeds("token", "key"))
-    (folder / "enrol.token").write_text(succeeds("fleet", "key", "--key-file", folder / "fleet.key", "--prefix", "pump"))
-    node = Member(folder, "--fleet.key-file", folder / "fleet.key")
-    try:
-        flags = [*node.agent_flags(), "--enrol.token-file", folder / "enrol.token", "--state-dir", folder / "device"]
-        device = program("agent", "http", "{device}", service(Recorder(echo)).port, *flags, "--connect.transport", way)
-        endpoint = device.wait_log("^connected")["endpoint-id"]
-        signed = token((node.state / "clients.key").read_text().strip())
-        for _ in range(20):
-            assert json.loads(node.get(endpoint, headers=bearer(signed)).body) == []
-    finally:
-        node.stop()
+    file = folder / "state1" / "records"
+    file.parent.mkdir(0o700)
+    file.touch(0o600)
+    file.write_bytes(file_of(record(f"old{number} key", b"true", kind="fleet") for number in range(4_096)))
+    with start_cluster(folder) as cluster:
+        cluster.join()
+        yield cluster
+
+
+@pytest.mark.parametrize("way", ["mux", "direct"])
+def test_a_device_gets_no_token_while_its_fleet_has_no_record(full_cluster, program, service, tmp_path, way):
+    """Every fleet begins without a record. Here that state lasts."""
+    site = Site(full_cluster, program, service)
+    key = succeeds("fleet", "key", "--key-file", site.cluster.folder / "fleet.key", "--prefix", way)
+    (tmp_path / "enrol.token").write_text(key)
+    flags = ["--enrol.token-file", tmp_path / "enrol.token", "--state-dir", tmp_path / "device", "--connect.transport", way]
+    site.share("", "{device}", *flags)
+    device, signed = site.endpoint, f"Bearer {site.signed()}"
+    gate = f"gate{way}"
+    questions = site.share(site.signed("agents.key"), gate)
+    for host in device, gate:
+        site.wait_for(host)
+    assert site.gets(gate, signed)
+    assert not any(site.gets(device, signed) for _ in range(3))
+
+    # The operator's check gets this token, and echoes it.
+    check = {"endpoint_id": gate, "path": "/", "copy_headers": ["Authorization"]}
+    done = site.home.apply({"endpoints": [{"match": device, "forward_auth": check}]})
+    assert done.returncode == 0, done.stderr
+    for node in site.cluster.nodes:
+        questions.clear()
+        wait_until(lambda node=node: visit(node, device, []).status == 200 and questions, DEADLINE)
+    assert not any(site.gets(device, signed) for _ in range(3))
+    assert site.gets(device, "Bearer own")
 
 
 def test_forward_auth_follows_the_owner_of_each_service(site):

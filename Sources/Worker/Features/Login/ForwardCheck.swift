@@ -135,7 +135,7 @@ final class ForwardCheck: Channel {
         }
         // The rule's own service gets the values that another owner's service does not.
         let values = rule.isForOwner ? [] : rule.request.lines.flatMap(\.line)
-        let added = visit.edits.added + values + HiddenFields.field(visit.policy.hiddenNames)
+        let added = (client.map(visit.allEdits)?.added ?? []) + values + HiddenFields.field(visit.policy.hiddenNames)
         text.append(added.span)
         text.append("\r\n")
         return text
@@ -180,6 +180,7 @@ final class ForwardCheck: Channel {
         let headBytes = response.headBytes
         let bytes = headBytes.span
         var lines: [UInt8] = []
+        var authorizations: [[UInt8]] = []
         let isAllowed = (200..<300).contains(response.status)
         // The operator's service may well set a cookie for the whole domain.
         let shared = rule.isOperators ? [] : client.port.cookies.check(response.head, bytes, for: client)
@@ -190,15 +191,21 @@ final class ForwardCheck: Channel {
                     visit.cookieLines += Self.line(field, bytes)
                 }
             } else if FieldEdits.isNamed(field, bytes, anyOf: isAllowed ? rule.copied : Self.ownOfResponse) == isAllowed {
-                // A check may echo the visitor's token.
-                if field.known == .authorization, TokenGuard.withholds(bytes.extracting(field.value), from: client) { continue }
-                lines += Self.line(field, bytes)
+                if field.known == .authorization {
+                    authorizations.append([UInt8](copying: bytes.extracting(field.value)))
+                } else {
+                    lines += Self.line(field, bytes)
+                }
             }
         }
         guard isAllowed else {
+            lines += TokenGuard.lines(of: authorizations, for: client)
             return OwnAnswer(status: response.status, fields: lines, body: response.body, cause: .authRefused).send(on: client)
         }
-        if rule.isForOwner { visit.edits.added += lines }
+        if rule.isForOwner {
+            visit.edits.added += lines
+            visit.authorizations += authorizations
+        }
         client.lookedUp()
     }
 }

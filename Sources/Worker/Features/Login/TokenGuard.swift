@@ -22,8 +22,13 @@ enum TokenGuard {
         return edits
     }
 
+    /// A line of `Authorization` for each value that the service may get.
+    static func lines(of values: [[UInt8]], for client: ProxyConnection) -> [UInt8] {
+        values.filter { !withholds($0.span, from: client) }.flatMap { Array("Authorization: ".utf8) + $0 + [0x0d, 0x0a] }
+    }
+
     /// Whether the service of the client's request must not get that value of `Authorization`.
-    static func withholds(_ value: Span<UInt8>, from client: ProxyConnection) -> Bool {
+    private static func withholds(_ value: Span<UInt8>, from client: ProxyConnection) -> Bool {
         let all = client.port.authentications
         guard all.tenants.hasUsers, let endpoint = client.request.target.endpoint else { return false }
         let token = value.extracting(lastWord(of: value))
@@ -32,13 +37,13 @@ enum TokenGuard {
         let now = SystemClock.unixSeconds
         switch all.proxy.holder(of: token, now: now) {
         case .user: return true
-        case .other: return !isOperators(endpoint, of: client)
+        case .other: return !belongsToOperator(endpoint, of: client)
         case nil: return all.upstream.holder(of: token, now: now) == .user
         }
     }
 
-    /// The map of owners learns of a fleet only after its first device has connected, so the agent's own token counts too.
-    private static func isOperators(_ endpoint: Endpoint, of client: ProxyConnection) -> Bool {
+    /// The map of owners learns of a fleet only after its first device has connected. So this also looks at the chosen agent's token.
+    private static func belongsToOperator(_ endpoint: Endpoint, of client: ProxyConnection) -> Bool {
         if let agent = client.router.route.servedBy, client.port.authentications.isDevice(agent.token, at: endpoint) { return false }
         return client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) == .operator
     }

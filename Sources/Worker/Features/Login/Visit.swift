@@ -15,6 +15,8 @@ final class Visit {
     /// The request had a session, but another origin's page may have sent it.
     var isForgeable = false
     var edits: FieldEdits
+    /// The values of `Authorization` from forward auth. A check may echo the visitor's token, so they are judged when the request leaves.
+    var authorizations: [[UInt8]] = []
     /// How many of the policy's rules have had their forward auth.
     var checkedRules = 0
     /// The Set-Cookie lines of forward auth, for the response.
@@ -33,6 +35,13 @@ final class Visit {
 
     // MARK: The request
 
+    /// `edits`, with the `authorizations` that the client's service may get.
+    func allEdits(for client: ProxyConnection) -> FieldEdits {
+        var all = edits
+        if !authorizations.isEmpty { all.added += TokenGuard.lines(of: authorizations, for: client) }
+        return all
+    }
+
     /// Prepares the request for an agent. Only this last step names the visitor in headers.
     static func prepareForAgent(_ client: ProxyConnection) {
         let statement = statement(client) + BalancingField.line(forAgentOf: client) + hidingField(forAgentOf: client)
@@ -41,7 +50,7 @@ final class Visit {
             edits.identity = statement
             return edit(client, statement.isEmpty ? nil : edits)
         }
-        var edits = visit.edits
+        var edits = visit.allEdits(for: client)
         let lines = visit.visitor?.lines ?? []
         edits.identity = statement.isEmpty ? lines : lines + statement
         edit(client, edits)
@@ -49,13 +58,13 @@ final class Visit {
 
     /// Prepares the request for a sibling, and returns the field that proves its checks.
     static func prepareForSibling(_ client: ProxyConnection) -> [UInt8] {
-        edit(client, client.request.visit?.edits)
+        edit(client, client.request.visit?.allEdits(for: client))
         return (client.request.visit?.proof?.siblingField ?? []) + HiddenFields.field(hiddenNames(client))
     }
 
     /// The same for a node. `fields`: the request's `HopProof.fields`.
     static func prepareForNode(_ client: ProxyConnection, after fields: [UInt8]) -> [UInt8] {
-        edit(client, client.request.visit?.edits)
+        edit(client, client.request.visit?.allEdits(for: client))
         let hiding = HiddenFields.field(hiddenNames(client))
         guard let proof = client.request.visit?.proof else { return hiding }
         let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
