@@ -42,6 +42,9 @@ public struct TokenKeys: Sendable {
     /// How many there are.
     public var count: Int { configured.count + published.count }
 
+    /// The digests of all of them.
+    public var marks: [UInt64] { (configured + published).map(\.mark) }
+
     /// Whether the key with that digest is among them.
     public func contains(mark: UInt64) -> Bool { configured.contains { $0.mark == mark } || published.contains { $0.mark == mark } }
 

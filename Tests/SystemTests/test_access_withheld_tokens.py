@@ -112,9 +112,9 @@ def client_half(invite):
     return invite.split("~")[1]
 
 
-def start_cluster(folder):
+def start_cluster(folder, has_own_fleet_key=True):
     (folder / "fleet.key").write_text(succeeds("token", "key"))
-    cluster = JoinedCluster(folder, "--fleet.key-file", folder / "fleet.key", workers=2)
+    cluster = JoinedCluster(folder, *(["--fleet.key-file", folder / "fleet.key"] if has_own_fleet_key else []), workers=2)
     cluster.admin_key = new_key(cluster.nodes[0].control[1])
     return contextlib.closing(cluster)
 
@@ -197,7 +197,7 @@ def test_a_device_gets_no_token(site, tmp_path):
     site.assert_applications_keep_theirs(site.endpoint)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def full_cluster(tmp_path_factory):
     """It has no room for the record of another fleet."""
     folder = tmp_path_factory.mktemp("full")
@@ -205,8 +205,12 @@ def full_cluster(tmp_path_factory):
     file.parent.mkdir(0o700)
     file.touch(0o600)
     file.write_bytes(file_of(record(f"old{number} key", b"true", kind="fleet") for number in range(4_096)))
-    with start_cluster(folder) as cluster:
+    with start_cluster(folder, has_own_fleet_key=False) as cluster:
         cluster.join()
+        # Only a shared setting can be replaced for all nodes. Tunnels then stay for as long as the test needs.
+        settings = {"fleet": {"key_file": [str(folder / "fleet.key")]}, "upstream": {"auth": {"disable_disconnect_on_expiry": True}}}
+        done = cluster.nodes[0].apply(settings)
+        assert done.returncode == 0, done.stderr
         yield cluster
 
 
@@ -236,6 +240,12 @@ def test_a_device_gets_no_token_while_its_fleet_has_no_record(full_cluster, prog
     assert not any(site.gets(device, signed) for _ in range(3))
     assert site.gets(device, "Bearer own")
 
+    # The tunnel outlasts its key.
+    (tmp_path / "new.key").write_text(succeeds("token", "key"))
+    done = site.home.apply({"fleet": {"key_file": [str(tmp_path / "new.key")]}})
+    assert done.returncode == 0, done.stderr
+    assert not any(site.gets(device, signed) for _ in range(3))
+
 
 def test_forward_auth_follows_the_owner_of_each_service(site):
     check = {"path": "/", "copy_headers": ["Authorization"]}
@@ -260,6 +270,21 @@ def test_forward_auth_follows_the_owner_of_each_service(site):
         assert site.gets(host, "Bearer own")
     assert {seen.get("authorization") for seen in tenants_gate if seen.has("authorization")} == {"Bearer own"}
     assert {seen.get("authorization") for seen in operators_gate if seen.has("authorization")} == {"Bearer own", signed}
+
+
+def test_the_later_of_two_checks_supplies_the_authorization(site):
+    check = {"endpoint_id": "door", "path": "/", "copy_headers": ["Authorization"]}
+    site.api("PUT", "tenants/delta", {"domains": ["delta.test"], "public": True, "endpoints": [{"match": "web", "forward_auth": check}]})
+    operators_door = site.share(site.signed("agents.key"), "door")
+    site.share_as_tenant("delta", "door")
+    site.share_as_tenant("delta", "web")
+    done = site.home.apply({"endpoints": [{"match": "delta/web", "forward_auth": check}]})
+    assert done.returncode == 0, done.stderr
+    for node in site.cluster.nodes:
+        operators_door.clear()
+        wait_until(lambda node=node: visit(node, "web.delta.test", []).status == 200 and operators_door, DEADLINE)
+    assert site.gets("web.delta.test", "Bearer own")
+    assert not site.gets("web.delta.test", f"Bearer {site.signed()}")
 
 
 def test_a_rule_may_set_any_token(site):

@@ -40,6 +40,8 @@ final class Authentications {
     let visitors: VisitorRules
     /// Tokens that are not accepted any more, and a list of them that is being told.
     var revoked: RevokedTokens { users.revoked }
+    /// The digests of all keys that devices without a tenant have had here. A tunnel can outlast its key.
+    private(set) var deviceKeys: Set<UInt64> = []
     private var nextRevoked: [RevokedToken] = []
     /// Changes that wait for `apply`. A nil tenant is removed.
     private var nextPorts: Ports?
@@ -63,6 +65,7 @@ final class Authentications {
         let questions = LoginQuestions(loop, supervisor: supervisor)
         visitors = VisitorRules(config.rules, nodeKey: subjectKey, tenants: tenants, hosts: hosts, questions: questions)
         configureTenants()
+        deviceKeys.formUnion(devices.keyMarks)
     }
 
     private func configureTenants() {
@@ -129,6 +132,7 @@ final class Authentications {
         tenants.change(changes)
         visitors.apply()
         configureTenants()
+        deviceKeys.formUnion(devices.keyMarks)
         return Set(ended.keys)
     }
 
@@ -174,9 +178,7 @@ final class Authentications {
     }
 
     /// Whether the tunnel's agent is an enrolled device.
-    func isDevice(_ tunnel: Tunnel) -> Bool { isDevice(tunnel.token.digests, at: tunnel.endpoint) }
-
-    func isDevice(_ token: TokenDigests, at endpoint: Endpoint) -> Bool { devices.hasKey(token.key, of: endpoint.tenant) }
+    func isDevice(_ tunnel: Tunnel) -> Bool { devices.hasKey(tunnel.token.digests.key, of: tunnel.endpoint.tenant) }
 
     /// Whom requests without a valid token are counted for.
     func subject(of address: IPAddress) -> QuotaSubject { TokenSubject(key: subjectKey).strangers(address) }

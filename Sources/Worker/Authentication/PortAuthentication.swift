@@ -73,6 +73,8 @@ final class PortAuthentication {
 
     func hasKey(_ mark: UInt64) -> Bool { verifier.keys.contains(mark: mark) }
 
+    var keyMarks: [UInt64] { verifier.keys.marks }
+
     /// Whether the tokens of this key need a user's record.
     func isInviteKey(_ mark: UInt64) -> Bool { inviteKeys.contains(mark: mark) }
 

@@ -41,6 +41,9 @@ final class DeviceTokens {
         return isDevice || !ordinary.isEnabled ? tokens(of: ordinary.port.tenant) : ordinary
     }
 
+    /// The digests of the keys of the devices that have no tenant.
+    var keyMarks: [UInt64] { isEnabled ? tokens(of: "").keyMarks : [] }
+
     /// Whether one of the fleet's keys has this digest.
     func hasKey(_ mark: UInt64, of tenant: [UInt8]) -> Bool {
         isEnabled && mark != 0 && tokens(of: String(decoding: tenant, as: UTF8.self)).hasKey(mark)

@@ -199,7 +199,7 @@ final class ForwardCheck: Channel {
             }
         }
         guard isAllowed else {
-            lines += TokenGuard.lines(of: authorizations, for: client)
+            lines += TokenGuard.line(of: authorizations, for: client)
             return OwnAnswer(status: response.status, fields: lines, body: response.body, cause: .authRefused).send(on: client)
         }
         if rule.isForOwner {

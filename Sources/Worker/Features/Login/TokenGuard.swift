@@ -3,6 +3,7 @@
 // Each worker that passes a request on decides for itself, because the one before or after it may have other rules. It judges the
 // token and not how the request was admitted, so the rule also holds at public endpoints and for the questions of forward auth.
 
+import PikoBase
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
@@ -22,9 +23,9 @@ enum TokenGuard {
         return edits
     }
 
-    /// A line of `Authorization` for each value that the service may get.
-    static func lines(of values: [[UInt8]], for client: ProxyConnection) -> [UInt8] {
-        values.filter { !withholds($0.span, from: client) }.flatMap { Array("Authorization: ".utf8) + $0 + [0x0d, 0x0a] }
+    /// A line of `Authorization` with the last value that the service may get, or nothing. A request may have only one such line.
+    static func line(of values: [[UInt8]], for client: ProxyConnection) -> [UInt8] {
+        values.last { !withholds($0.span, from: client) }.map { Array("Authorization: ".utf8) + $0 + [0x0d, 0x0a] } ?? []
     }
 
     /// Whether the service of the client's request must not get that value of `Authorization`.
@@ -44,7 +45,7 @@ enum TokenGuard {
 
     /// The map of owners learns of a fleet only after its first device has connected. So this also looks at the chosen agent's token.
     private static func belongsToOperator(_ endpoint: Endpoint, of client: ProxyConnection) -> Bool {
-        if let agent = client.router.route.servedBy, client.port.authentications.isDevice(agent.token, at: endpoint) { return false }
+        if let agent = client.router.route.servedBy, client.port.authentications.deviceKeys.contains(agent.token.key) { return false }
         return client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) == .operator
     }
 

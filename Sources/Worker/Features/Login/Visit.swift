@@ -35,10 +35,10 @@ final class Visit {
 
     // MARK: The request
 
-    /// `edits`, with the `authorizations` that the client's service may get.
+    /// `edits`, with the last of `authorizations` that the client's service may get.
     func allEdits(for client: ProxyConnection) -> FieldEdits {
         var all = edits
-        if !authorizations.isEmpty { all.added += TokenGuard.lines(of: authorizations, for: client) }
+        if !authorizations.isEmpty { all.added += TokenGuard.line(of: authorizations, for: client) }
         return all
     }
 
