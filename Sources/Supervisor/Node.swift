@@ -33,6 +33,10 @@ final class Node {
     private(set) var exitCode: Int32 = 0
     private var publisher: CallbackTimer?
     private var keyTimer: CallbackTimer?
+    /// Called between the steps of a takeover, which takes seconds on a large node. The previous program's workers serve meanwhile.
+    private(set) var acceptQueued: () -> Void = {}
+    /// Workers that did not come along in a takeover.
+    private(set) var lostWorkers: [UInt32] = []
 
     // Each part depends only on the parts above it.
     private(set) lazy var pool = WorkerPool(parts, memory, counters: counters, registry: registry, owner: self)
@@ -187,10 +191,11 @@ final class Node {
         identity = NodeIdentity()
         registry = Registry(
             parts.loop, RoutingTable(), processes: ProcessTable(parts.loop, program: parts.program), counters: counters)
+        connectPool()
         connectParts()
     }
 
-    /// A node that was taken over from another program. Its workers are added afterwards.
+    /// A node that was taken over from another program.
     init(_ parts: NodeParts, taking state: TakenState, memory: NodeMemory) {
         self.parts = parts
         self.memory = memory
@@ -212,26 +217,37 @@ final class Node {
         routes.take(state.losses)
         identity = NodeIdentity(started: state.started, directKey: state.directKey)
         registry = Registry(parts.loop, routes, processes: ProcessTable(parts.loop, program: parts.program), counters: counters)
+        connectPool()
+        lostWorkers = pool.adoptWorkers(of: state)
+        pool.dispatcher.gate.clients.nodes = state.nodeAddresses
+        if state.wasAccepting { acceptQueued = { [unowned self] in ports.acceptQueued(pool.dispatcher, counters: counters) } }
         connectParts()
         readiness.resume(isOutOfUse: state.isOutOfUse)
     }
 
-    private func connectParts() {
+    private func connectPool() {
         parts.log.counters = counters
-        parts.state.path = { [unowned lifecycle] in lifecycle.setup.config.stateFolder }
-        parts.records.open()
         registry.nodesChanged = { [unowned pool] nodes in
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
         pool.configureLimits(setup.config)
+    }
+
+    private func connectParts() {
+        acceptQueued()
+        parts.state.path = { [unowned lifecycle] in lifecycle.setup.config.stateFolder }
+        parts.records.open()
+        acceptQueued()
         readiness.areSettingsInForce = { [unowned self] in sharedSettings.areInForce }
         readiness.acceptFailed = { [unowned self] in acceptFailed($0) }
         configurator.changed = { [unowned self] in configurationChanged() }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
         leases.hasEndedTenant = { [unowned self] in TenantClaimTags(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
         leases.tenantNames = { [unowned self] in tenants.recordedNames }
+        acceptQueued()
         tenants.claims = { [unowned self] in Array(leases.store.index.records.values) }
         tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, succeeded: $1) }
+        acceptQueued()
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
         lifecycle.perform = { [unowned self] in perform($0) }
@@ -287,7 +303,10 @@ final class Node {
         // A listed token that an agent uses gets one warning, with the list's advice.
         events.adviseRenewal { [unowned tokens] in tokens.renewal(ofToken: $0, tenant: $1) }
         tokens.withoutConnected = events.withoutConnected
-        for feature in features { feature.start() }
+        for feature in features {
+            acceptQueued()
+            feature.start()
+        }
         // Workers that were taken over still have the previous program's answer.
         readiness.announce()
         portUpdater.chooseCongestionControl()

@@ -31,7 +31,7 @@ import Testing
         var records = TenantRecords(map)
         let config = records.adding(to: ServerConfig())
         #expect(config.upstream.tenants.map(\.ownerID) == ["1"] && records.problems.keys.sorted() == ["2", "3", "4"])
-        #expect(try ServerConfig(differing: config.differing).upstream.tenants == config.upstream.tenants)
+        #expect(try ServerConfig(differing: GenerationSetup(config).differing).upstream.tenants == config.upstream.tenants)
         _ = try map.apply(tenants[0].tombstone + tenants[1].tombstone, as: author)
         for id in ["1", "2"] { records.read(id, from: map) }
         #expect(records.adding(to: config).upstream.tenants.map(\.id) == ["beta"])

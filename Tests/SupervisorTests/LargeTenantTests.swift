@@ -28,7 +28,7 @@ import Testing
         var tenant = largest()
         try ServerConfig().check(tenant, "f")
         var bytes = ByteBuffer()
-        tenant.message.encode(into: &bytes)
+        tenant.message(packed: tenant.packed).encode(into: &bytes)
         guard case .tenant(_, let settings) = try ControlMessage.decode(bytes.span, from: .supervisor) else {
             throw ConfigError("no tenant")
         }
@@ -49,7 +49,7 @@ import Testing
         }
         try ServerConfig().check(tenant, "f")
         var bytes = ByteBuffer()
-        tenant.message.encode(into: &bytes)
+        tenant.message(packed: tenant.packed).encode(into: &bytes)
         let size = bytes.count
         #expect(size > 126_000)
     }
@@ -67,7 +67,7 @@ import Testing
         small.auth.hmacSecretKey = "k"
         var config = ServerConfig()
         config.upstream.tenants = [small, largest()]
-        let pairs = config.differing
+        let pairs = GenerationSetup(config).differing
         #expect(try ServerConfig(differing: pairs) == config)
     }
 

@@ -22,7 +22,7 @@ import Testing
         config.upstream.tenants = [try tenant(isLarge: isLarge)]
         try config.validate()
         #expect(try [TenantConfig(flattened: TenantConfig.unpacked(config.upstream.tenants[0].packed))] == config.upstream.tenants)
-        #expect(try ServerConfig(differing: config.differing) == config)
+        #expect(try ServerConfig(differing: GenerationSetup(config).differing) == config)
     }
 
     @Test func thePreviousReleaseNumbersItsTenants() throws {
@@ -37,7 +37,7 @@ import Testing
         config.gracePeriod = .seconds(7)
         config.upstream.tenants = [try tenant(isLarge: false), try tenant(isLarge: false)]
         config.upstream.tenants[1].id = "beta"
-        let read = try ServerConfig(differing: config.differing + [("large_tenant.limits.max_tunnels", "many")])
+        let read = try ServerConfig(differing: GenerationSetup(config).differing + [("large_tenant.limits.max_tunnels", "many")])
         config.upstream.tenants[1].isSuspended = true
         #expect(read == config)
     }
@@ -50,7 +50,7 @@ import Testing
             config.upstream.tenants.append(tenant.inFile)
         }
         try config.validate()
-        #expect(try ServerConfig(differing: config.differing).upstream.tenants.map(\.inFile) == config.upstream.tenants)
+        #expect(try ServerConfig(differing: GenerationSetup(config).differing).upstream.tenants.map(\.inFile) == config.upstream.tenants)
     }
 
     @Test func secretsFromFilesArriveUntrimmed() throws {

@@ -17,7 +17,7 @@ import abilities
 import programs
 from agent_life import Notifications
 from clusters import status
-from peer.http1 import wait_until
+from peer.http1 import Connection, wait_until
 from programs import SLOW
 from support import acme
 from support.acme import setup  # noqa: F401
@@ -382,6 +382,28 @@ def test_a_node_serves_while_it_writes_shared_settings(disk, joined, step):
             assert waiting.result().returncode == 0, waiting.result().stderr
     assert "47s" in shared.read_text() and not list(second.state.glob("shared.yaml.*"))
     assert "shared settings" not in json.dumps(second.status("problems"))
+
+
+def test_a_node_accepts_connections_while_an_upgrade_loads_its_records(disk, joined, share):
+    node = joined(1).nodes[0]
+    share(node, node.invite("ada"), "ada")
+    assert node.get("ada").status == 200
+
+    def is_next_program():
+        return b"PIKO_TAKE_OVER=upgrade" in Path(f"/proc/{node.server.pid}/environ").read_bytes()
+
+    with ThreadPoolExecutor() as pool:
+        # Only the next program waits for the lock. Its next file is that of the records.
+        with disk.hung(node.state / "server.lock"):
+            upgrading = pool.submit(node.run, "upgrade")
+            wait_until(is_next_program, DEADLINE, node.server.tail)
+            with Connection(node.admin, timeout=DEADLINE) as client:
+                (disk.folder / "draft").symlink_to(node.state / "records")
+                (disk.folder / "draft").rename(disk.folder / "hung")
+                assert client.request(target="/health", host=node.host).status == 200
+                assert not upgrading.done()
+        assert upgrading.result().returncode == 0, upgrading.result().stderr
+    assert node.get("ada").status == 200
 
 
 def test_a_reload_leaves_a_dead_mount_behind(disk, joined, tmp_path):

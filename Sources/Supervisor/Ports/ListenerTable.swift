@@ -228,6 +228,22 @@ final class ListenerTable {
         try acceptFromNew()
     }
 
+    /// Whether clients and agents get in now.
+    var admitsTraffic: Bool { acceptsTraffic && !holdsTraffic }
+
+    /// Hands on what waits in the kernel's queues, as far as the workers have room. For long work without a turn of the loop.
+    func acceptQueued(_ dispatcher: ConnectionDispatcher, counters: Counters) {
+        guard admitsTraffic else { return }
+        for socket in sockets where socket.kind != .udp {
+            for _ in 0..<dispatcher.roomForNew where !dispatcher.isFull {
+                guard let connection = Listener.accept(from: socket.descriptor) else { break }
+                counters.add(socket.kind.label.accepted)
+                dispatcher.dispatch(connection, listener: socket.kind)
+            }
+        }
+        dispatcher.run()
+    }
+
     /// Begin before `accept`. `refusing` is for a long wait: clients would hang in the kernel's queue, but after a refusal they try
     /// their next address.
     func holdTraffic(refusing: Bool) {

@@ -17,6 +17,8 @@ final class GenerationSetup {
     let credentials: NodeCredentials?
     /// What the operator and the tenants hold. Whoever has it already may set it.
     lazy var owners = OwnerMap(config)
+    /// Each new worker and the next program get them. Packing thousands of tenants takes a tenth of a second.
+    private(set) lazy var packedTenants = config.upstream.tenants.map(\.packed)
 
     /// `known`: the current setup, whose keys for tokens stay where `isKnown` is true and the settings are the same.
     init(
@@ -50,6 +52,13 @@ final class GenerationSetup {
 
     func with(credentials: NodeCredentials?) -> GenerationSetup { GenerationSetup(copying: self, credentials: credentials) }
 
+    /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
+    var differing: [(String, String)] {
+        let defaults = Dictionary(ServerConfig().flattened) { first, _ in first }
+        let tenants = packedTenants.joined().map { (ServerConfig.packedPrefix + $0.0, $0.1) }
+        return config.withoutTenants.flattened.filter { defaults[$0.0] != $0.1 } + tenants
+    }
+
     /// How many workers it has.
     var workers: Int { config.server.workers > 0 ? config.server.workers : System.processorCount }
 
@@ -70,16 +79,9 @@ final class GenerationSetup {
 }
 
 extension ServerConfig {
-    /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
-    var differing: [(String, String)] {
-        let defaults = Dictionary(ServerConfig().flattened) { first, _ in first }
-        let tenants = upstream.tenants.flatMap { $0.packed.map { (Self.packedPrefix + $0.0, $0.1) } }
-        return withoutTenants.flattened.filter { defaults[$0.0] != $0.1 } + tenants
-    }
+    fileprivate static let packedPrefix = "large_tenant."
 
-    private static let packedPrefix = "large_tenant."
-
-    /// Reads what `differing` returned, possibly in another version.
+    /// Reads what `GenerationSetup.differing` returned, possibly in another version.
     init(differing pairs: [(String, String)]) throws(ConfigError) {
         let numberedPrefix = PreviousRelease.tenantPrefix
         try self.init(flattened: Self.understood(pairs.filter { !$0.0.hasPrefix(numberedPrefix) }))
@@ -105,5 +107,7 @@ extension ServerConfig {
 
 extension TenantConfig {
     /// The message that tells a worker about the tenant.
-    var message: ControlMessage { .tenant(id: id, settings: packed.map { PikoControl.Setting(key: $0.0, value: $0.1) }) }
+    func message(packed: [(String, String)]) -> ControlMessage {
+        .tenant(id: id, settings: packed.map { PikoControl.Setting(key: $0.0, value: $0.1) })
+    }
 }

@@ -126,8 +126,10 @@ final class Handover {
             currentGeneration: lifecycle.machine.currentGeneration,
             nextGeneration: lifecycle.machine.numberOfNextGeneration, nextWorker: lifecycle.machine.nextWorker,
             routesVersion: registry.routes.lastVersion,
-            settings: previous?.settings ?? lifecycle.setup.config.differing, counters: memory.counters.descriptor,
+            settings: previous?.settings ?? lifecycle.setup.differing, counters: memory.counters.descriptor,
             supervisorProgram: parts.own.description, workerProgram: parts.program.description)
+        state.wasAccepting = parts.ports.admitsTraffic
+        state.nodeAddresses = pool.dispatcher.gate.clients.nodes
         state.tunnels = registry.routes.tunnels
         state.losses = registry.routes.losses
         state.quotas = memory.quotas.descriptor
@@ -152,6 +154,7 @@ final class Handover {
     func replace(with program: TakenState.Program, _ mode: TakeOverMode, reason: String = "") {
         lifecycle.isFrozen = true
         stopClocks()
+        parts.ports.acceptQueued(pool.dispatcher, counters: Counters(slab: memory.region.slab(0)))
         parts.ports.detach { [unowned self] taken in
             var frozen = FrozenNode()
             frozen.listeners = taken.map { TakenState.Socket(kind: $0.kind, descriptor: $0.descriptor) }

@@ -1,6 +1,6 @@
 // An upgrade, on the side of the program that takes over: the rehearsal in a child, and the take-over itself.
 //
-// The new program serves from its first turn on, with the workers of before; then it goes over to workers of its own as in a
+// The new program hands connections to the workers of before even while it loads; then it goes over to workers of its own as in a
 // reload. Should that fail, it executes the program before it again, which goes on as if nothing had been.
 
 import PikoBase
@@ -175,10 +175,9 @@ private final class Rehearsal: WorkerLinkOwner {
 // MARK: - The node, taken over
 
 extension Node {
-    /// Takes up the workers, the ports and what waits, and serves.
+    /// Takes up the cluster, the ports and what waits, and serves.
     func resume(_ state: TakenState, _ controlServer: ControlServer?, mode: TakeOverMode) throws(SystemError) {
         self.controlServer = controlServer
-        let lost = pool.adoptWorkers(of: state)
         keySets.take(state.keySets)
         keySets.want(setup.config)
         try takeUpCluster(state, mode: mode)
@@ -186,7 +185,7 @@ extension Node {
         pool.changed()
         runClocks()
         parts.services.ready(status: "serving")
-        for worker in lost { lifecycle.handle(.workerEnded(worker)) }
+        for worker in lostWorkers { lifecycle.handle(.workerEnded(worker)) }
         lifecycle.handle(.begin)
         for taken in state.workers where taken.hasDrained { lifecycle.handle(.workerDrained(taken.worker)) }
         pool.dispatcher.take(waiting: state.waiting)

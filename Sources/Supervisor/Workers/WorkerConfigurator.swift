@@ -61,14 +61,14 @@ final class WorkerConfigurator {
             .configure(message(setup, for: process)),
             lending: [memory.counters.descriptor, memory.quotas.descriptor, memory.agents.descriptor, memory.usage.descriptor])
         noteSent("server", setup.config.workerSettings, to: process)
-        for tenant in setup.config.upstream.tenants { send(tenant, to: process) }
+        for (tenant, packed) in zip(setup.config.upstream.tenants, setup.packedTenants) { send(tenant, packed, to: process) }
         for message in setup.tokenKeys.messages(keySets) { link.send(message) }
         for message in revocations.list.messages(for: setup.config) { link.send(message) }
         apply(process, routes: setup.config.proxy.routes)
     }
 
-    private func send(_ tenant: TenantConfig, to process: WorkerProcess) {
-        process.link.send(PreviousRelease.readable(tenant.message, by: process.link.features))
+    private func send(_ tenant: TenantConfig, _ packed: [(String, String)], to process: WorkerProcess) {
+        process.link.send(PreviousRelease.readable(tenant.message(packed: packed), by: process.link.features))
         noteSent("tenant \(tenant.id)", tenant.flattened, to: process)
     }
 
@@ -111,7 +111,7 @@ final class WorkerConfigurator {
             link.send(.settings(message(new, for: process)))
             noteSent("server", new.config.workerSettings, to: process)
         }
-        for tenant in difference.tenants.changed { send(tenant, to: process) }
+        for tenant in difference.tenants.changed { send(tenant, tenant.packed, to: process) }
         for id in difference.tenants.gone { link.send(.tenant(id: id, settings: [])) }
         let changed = Set(difference.tenants.changed.map(\.id))
         let keys = new.tokenKeys.messages(keySets) {
