@@ -86,6 +86,8 @@ public struct Upgraded {
     package var permitsZeroCopy = false
     package var hasAddressList = false
     package var isHome = false
+    /// Whether the server marks the requests that came through another worker or node.
+    package var marksDetours = false
     /// Whether an HTTP proxy has changed the request.
     public var wasRewritten: Bool = false
     /// Whether the session's server answers path probes.
@@ -336,6 +338,7 @@ public final class UpgradeClient: ChannelDelegate {
         result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)
         result.permitsZeroCopy = Direct.names(head, bytes, .xPikoTransport, Direct.zeroCopy)
         result.hasAddressList = Direct.names(head, bytes, .xPikoTransport, Direct.addressList)
+        result.marksDetours = Direct.names(head, bytes, .xPikoTransport, Direct.shortcut)
         result.isHome = Direct.names(head, bytes, .xPikoTransport, Direct.home)
         result.wasRewritten = Direct.names(head, bytes, .xPikoTransport, Direct.rewritten)
         result.answersProbes = Direct.names(head, bytes, .xPikoTransport, Direct.probes)

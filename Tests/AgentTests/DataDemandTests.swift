@@ -27,7 +27,7 @@ import Testing
 
     /// Ten seconds of requests: how many a second, and the size of each.
     @Test(arguments: [
-        (1, 4_096, DataDemand.Level.none), (8, 4_096, .none), (8, 30_000, .none), (12, 13, .busy), (900, 13, .busy), (1_100, 13, .heavy),
+        (1, 4_096, DataDemand.Level.none), (8, 4_096, .none), (8, 30_000, .none), (12, 13, .busy), (5_000, 13, .busy),
         (1, 100_000, .none), (4, 65_536, .heavy), (1, 300_000, .heavy),
     ])
     func trafficDecides(rate: Int, bytes: Int, expected: DataDemand.Level) {
@@ -79,6 +79,14 @@ import Testing
             }
         }
         #expect(count == openedAtLast)
+    }
+
+    @Test(arguments: [(1_999, DataDemand.Level.busy), (2_000, .heavy)])
+    func aCrowdGetsTheLargeBudgetForItsShortcuts(requests: Int, budget: DataDemand.Level) {
+        var demand = DataDemand()
+        for _ in 0..<requests { demand.noteRequest(now: start) }
+        #expect(demand.level(at: start) == .busy && demand.budgetLevel(at: start) == budget)
+        #expect(demand.budgetLevel(at: start + .seconds(60)) == .none)
     }
 
     @Test func everyMissOpensOneWhilePacketsAreLost() {

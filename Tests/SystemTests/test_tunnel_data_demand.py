@@ -1,13 +1,15 @@
 """The default transport opens data connections only when they pay, and a node bounds the idle ones."""
 
 import asyncio
+import contextlib
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from peer import agent as agents
 from peer import direct, http1, websocket
-from peer.http1 import request, response, wait_until
+from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW, metric
 from support.forward import TcpTunnel
 
@@ -40,6 +42,96 @@ def test_small_requests_use_the_session_and_bulk_data_does_not(new_node, real_ag
         assert request(node.proxy, host=host, **bulk).status == 200
         return metric(node, "piko_direct_streams_total") > 0
     wait_until(uses_data_connection, 10 * SLOW, "a transfer on a data connection")
+
+
+def requests_on_data_connections(node, client, host, count=30, **more):
+    before = metric(node, "piko_direct_streams_total")
+    assert all(client.request(host=host, **more).status == 200 for _ in range(count))
+    return metric(node, "piko_direct_streams_total") - before
+
+
+class Held(agents.Recorder):
+    """A service, or an agent's handler, that answers /held only after `running` has ended."""
+
+    def __init__(self):
+        super().__init__(self.answer)
+        self.arrived, self.released = threading.Event(), threading.Event()
+
+    async def answer(self, seen):
+        if seen.target != "/held":
+            return sized(seen)
+        self.arrived.set()
+        while not self.released.is_set():
+            await asyncio.sleep(0.02)
+        return response()
+
+    @contextlib.contextmanager
+    def running(self, client, host):
+        with ThreadPoolExecutor(1) as pool:
+            answer = pool.submit(client.request, target="/held", host=host)
+            try:
+                assert self.arrived.wait(10 * SLOW)
+                yield
+            finally:
+                self.released.set()
+            assert answer.result().status == 200
+
+
+def test_overlapping_requests_share_the_session_and_lone_ones_do_not(new_node, real_agent, service, endpoint, host):
+    node, held = new_node(workers=1, tls=True), Held()
+    real_agent(node.upstream, "http", endpoint, service(held).port, *AUTO)
+    with Connection(node.proxy, timeout=30 * SLOW) as slow, Connection(node.proxy) as client:
+        with held.running(slow, host):
+            assert requests_on_data_connections(node, client, host, 300) == 0
+        assert metric(node, "piko_connections_accepted_total", port="upstream") == 1
+        assert metric(node, "piko_direct_shortages_total") == 0
+        wait_until(lambda: requests_on_data_connections(node, client, host) == 30, 30 * SLOW, "a shortcut")
+
+
+def test_overlapping_requests_get_data_connections_for_detours_and_bulk_data(new_node, real_agent, service, endpoint, host):
+    node, held = new_node(workers=2, tls=True), Held()
+    real_agent(node.upstream, "http", endpoint, service(held).port, *AUTO)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(Connection(node.proxy, timeout=90 * SLOW)) for _ in range(6)]
+
+        def is_relayed(client):
+            before = metric(node, "piko_requests_relayed_total")
+            assert client.request(host=host).status == 200
+            return metric(node, "piko_requests_relayed_total") > before
+
+        slow, own, *_, far = sorted(clients, key=is_relayed)
+        stack.enter_context(held.running(slow, host))
+        wait_until(lambda: requests_on_data_connections(node, far, host) == 30, 30 * SLOW, "a shortcut")
+        assert requests_on_data_connections(node, own, host) == 0
+        assert not any(b"detour" in one.head_bytes for one in held.requests)
+
+        def uses_data_connection():
+            return requests_on_data_connections(node, own, host, 1, target="/3000000")
+        wait_until(uses_data_connection, 30 * SLOW, "a transfer on a data connection")
+
+
+@pytest.mark.parametrize("offer, taken", [("shortcut/1", 0), ("needed/1", 30), ("", 30)])
+def test_only_a_shortcut_is_passed_over(new_node, peers, endpoint, host, transport, offer, taken):
+    node, held = new_node(workers=1), Held()
+    session = peers.call(agents.Agent.connect(node.upstream, endpoint, held, headers=[direct.OFFER]))
+    headers = [("x-piko-credential", session.answer["x-piko-credential"]), ("x-piko-transport", offer)]
+
+    async def serve():
+        await reader.readexactly(32)
+        while await reader.readuntil(b"\r\n\r\n"):
+            writer.write(response())
+
+    async def start():
+        return asyncio.ensure_future(serve())
+
+    with Connection(node.proxy, timeout=30 * SLOW) as slow, Connection(node.proxy) as client, held.running(slow, host):
+        reader, writer, *_ = peers.call(direct.upgrade(node.upstream, f"/piko/v1/data/{endpoint}", ["piko-direct/1"], headers))
+        serving = peers.call(start())
+        wait_until(lambda: data_connections(node) == 1, 10 * SLOW, "the data connection")
+        assert requests_on_data_connections(node, client, host) == taken
+    serving.get_loop().call_soon_threadsafe(serving.cancel)
+    peers.call(close(writer))
+    peers.call(session.close())
 
 
 def test_a_running_download_makes_room_beside_it(new_node, real_agent, service, endpoint, host):

@@ -68,6 +68,8 @@ class Deployed(Deployment):
             "page loads, service takes 0 to 10 ms": partial(self.browse, kind="slow", connections=8),
             **{f"{rate:,} requests a second": partial(self.at_fixed_rate, rate) for rate in FIXED_RATES},
             "a new TLS connection": partial(self.browse, kind="connect", connections=16),
+            "100 new TLS connections a second": partial(self.browse, kind="connect", connections=16, rate=100),
+            "4 KiB, one endpoint": partial(self.browse, endpoints=1),
             "1 MiB": large,
         }
         self.compare(bench, self.options.short_rounds, report, variants)

@@ -170,9 +170,12 @@ class Deployment:
         entry = hop("server", server, targets, self.options.workers, tls)
         return System(name, int(entry.rpartition(":")[2]), roles, "https")
 
-    def browse(self, bench: Bench, system: System, kind: str = "http1", connections: int = 64, rate: int = 0, user: str = "ada") -> Figures:
+    def browse(
+        self, bench: Bench, system: System, kind: str = "http1", connections: int = 64, rate: int = 0, user: str = "ada",
+        endpoints: int = ENDPOINTS,
+    ) -> Figures:
         entry = f"{self.placement.server.address}:{system.port}"
-        command = [bench.tools / "browsers", entry, kind, connections, ENDPOINTS, self.options.seconds, rate, f"{user}-", DOMAIN]
+        command = [bench.tools / "browsers", entry, kind, connections, endpoints, self.options.seconds, rate, f"{user}-", DOMAIN]
         if system not in self.visitors:
             with self.placement.visitors.entered():
                 self.visitors[system] = Visitors(command, system)

@@ -364,7 +364,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture = service.watch?.requestBegan(on: self)
         capture?.visitor = visitor
         service.metrics.requestStarted()
-        owner.exchangeBegan()
+        let tookDetour = head.contains(.connection) && withHeadBytes { Direct.names(head, $0, .connection, Direct.detourOption) }
+        if tookDetour { owner.exchangeBeganAfterDetour() } else { owner.exchangeBegan() }
         // A server holds a long body back until the service is reached.
         comesFromOurs = head.contains(.xPikoExpect)
         if !isReplay, let check = listener.settings.visitors, let error = withHeadBytes({ check.refusal(head, $0, listener.visitorKeys) }) {

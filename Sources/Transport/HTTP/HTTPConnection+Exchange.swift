@@ -95,6 +95,7 @@ extension HTTPConnection {
             rewrite.fields = fields
         }
         if exchange.holdsBody { rewrite.fields += Self.expectField }
+        if upstream.marksDetour { rewrite.fields += Self.detourField }
         if exchange.runs > 0, exchange.mayBeDeclined { rewrite.fields += RunCount.field(exchange.runs) }
         if dedicated != nil, settings.announcesDedication { rewrite.fields += ConnectionLogin.dedicatedField }
         rewrite.connection = upstream.announce(for: exchange)
@@ -108,6 +109,7 @@ extension HTTPConnection {
     }
 
     private static let expectField = Array("x-piko-expect: 100-continue\r\n".utf8)
+    private static let detourField = Array("Connection: \(Direct.detourOption)\r\n".utf8)
 
     /// Whether more of a body comes than is kept to be sent again.
     public final var hasLongBody: Bool { head.isChunked || head.contentLength ?? 0 > UInt64(context.settings.replayBytesMax) }

@@ -25,6 +25,8 @@ open class HTTPUpstream: ChannelDelegate {
     public final let pool: UpstreamPool?
     /// Without a pool: whether its owner uses it again, instead of it being closed after one exchange.
     private final let keepsOpen: Bool
+    /// Whether the next request tells the agent that it came through another worker or node.
+    public final var marksDetour = false
     /// The exchange in progress.
     final var connection: HTTPConnection?
     /// A response head that has not come whole.

@@ -6,19 +6,19 @@ internal import PikoBase
 
 /// What a listener's recent traffic asks for.
 struct DataDemand {
-    enum Level: Equatable {
+    enum Level: Comparable {
         /// The session is enough.
         case none
-        /// Many small requests. Data connections save the relay between the server's workers.
+        /// Many small requests. Those that overlap share packets in the session. Data connections pay for the others, and save detours.
         case busy
-        /// The session would delay other streams, cost much more CPU time, or tie the endpoint to one worker.
+        /// The session would delay other streams, or cost much more CPU time.
         case heavy
     }
 
     /// Requests within `period` that make a listener busy, and that are too many for one worker.
     private static let period = Duration.seconds(2)
     private static let busyRequests = 20
-    private static let heavyRequests = 2_000
+    private static let crowdRequests = 2_000
     /// Shorter bodies are never spliced, so they don't count as bulk.
     private static let bodyBytesMin: UInt64 = 32_768
     /// Bulk data is one exchange of this size, or several within `period`.
@@ -45,6 +45,7 @@ struct DataDemand {
     private var bytes: UInt64 = 0
     private var busyUntil = Instant(nanoseconds: 0)
     private var heavyUntil = Instant(nanoseconds: 0)
+    private var crowdUntil = Instant(nanoseconds: 0)
     private var streamsUntil = Instant(nanoseconds: 0)
     private var shortStreams = 0
     /// Until then, every miss opens a connection.
@@ -56,11 +57,14 @@ struct DataDemand {
         return now < heavyUntil || expectsLongStream ? .heavy : now < busyUntil ? .busy : .none
     }
 
+    /// The level whose budget applies. A crowd needs shortcuts at every worker, so it gets as many connections as heavy traffic.
+    func budgetLevel(at now: Instant) -> Level { now < crowdUntil ? .heavy : level(at: now) }
+
     /// Counts a request that came through the session, and returns whether it opens a connection. A connection lands at any worker,
     /// and with TLS it can't move. So on a large server, most never meet a visitor. `unused` includes those that are being opened.
     mutating func missOpensConnection(unused: Int, now: Instant) -> Bool {
         let unusedMax = level(at: now) == .heavy ? Self.unusedWhenHeavy : Self.unusedWhenBusy
-        if unused < unusedMax || now < hotUntil { return true }
+        if unused < unusedMax || now < max(hotUntil, crowdUntil) { return true }
         ignoredMisses += 1
         guard ignoredMisses >= Self.lastingMisses else { return false }
         ignoredMisses = 0
@@ -73,7 +77,7 @@ struct DataDemand {
         advance(now)
         requests += 1
         if requests == Self.busyRequests { busyUntil = now + Self.requestsTime }
-        if requests == Self.heavyRequests { becomeHot(until: now + Self.requestsTime) }
+        if requests == Self.crowdRequests { crowdUntil = now + Self.requestsTime }
     }
 
     /// An exchange has carried this many bytes of bodies.

@@ -32,6 +32,8 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     let session: UInt64?
     let node: UInt64?
     let way: NetworkWay?
+    /// What it was opened for.
+    var level = DataDemand.Level.heavy
     private var seemedStranded = false
     private var isProbed = false
 
@@ -170,10 +172,10 @@ final class DataConnection: ChannelDelegate, StreamOwner {
 
     func exchangeBegan() {
         beUsed()
-        if pool.isSurplus { closeAfterExchange() }
+        if pool.level < level { closeAfterExchange() }
     }
 
-    /// Rare requests would keep the connection open for ever. The response announces the close, so that no request can cross it.
+    /// Lighter traffic would keep the connection open for ever. The response announces the close, so that no request can cross it.
     private func closeAfterExchange() {
         guard case .serving(let connection as HTTPConnection) = state, !connection.head.upgradePresent, connection.dedicated == nil,
             !connection.withHeadBytes({ ConnectionLogin.isAttempted(connection.head, $0) })

@@ -25,6 +25,8 @@ final class DataPool {
     private var isInNeed = false
     /// Whether the session's server lets streams leave TLS.
     private var isZeroCopy = false
+    /// Whether it marks the requests that came through another worker or node.
+    private var marksDetours = false
     /// The unused connections at the session's worker. Other workers send a visitor there if they have none themselves.
     private var atHome: Set<ObjectIdentifier> = []
     /// The connections of the last session that have carried nothing yet, and when each opened.
@@ -93,6 +95,7 @@ final class DataPool {
         sessionNumber = connection.upgraded.sessionNumber
         sessionNode = connection.upgraded.nodeMark
         isZeroCopy = service.isZeroCopy && connection.upgraded.permitsZeroCopy
+        marksDetours = connection.upgraded.marksDetours
         atHome = []
         unused = [:]
         for old in connections.values { old.doubtIfIdle() }
@@ -109,10 +112,16 @@ final class DataPool {
         renewals += 1
     }
 
-    /// A stream or an exchange came through the session: no data connection was at hand.
-    func missed() {
+    /// A stream or an exchange came through the session. `isAlone`: no other runs there.
+    func sessionWasUsed(tookDetour: Bool, isAlone: Bool) {
         if service.isHTTP { demand.noteRequest(now: loop.now) }
-        guard !isSurplus else { return }
+        // The server sends overlapping requests of the session's own worker that way by choice.
+        let wasChosen = marksDetours && !tookDetour && !(isAlone && machine.busy == 0)
+        if level >= (wasChosen ? .heavy : .busy) { missed() }
+    }
+
+    /// A data connection would have served better.
+    private func missed() {
         // A raw stream is a visitor's whole connection, and may carry any amount.
         let alwaysOpens = isEager || !service.isHTTP
         let opens = alwaysOpens || demand.missOpensConnection(unused: unused.count + machine.opening, now: loop.now)
@@ -132,9 +141,9 @@ final class DataPool {
     func measured(_ stream: StreamExtent) { openIfItNowPays { demand.note(stream, now: loop.now) } }
 
     private func openIfItNowPays(after change: () -> Void) {
-        let wasSurplus = isSurplus
+        let before = level
         change()
-        if wasSurplus, !isSurplus { send(.missed) }
+        if level > before { send(.missed) }
     }
 
     /// Lost packets delay the session's requests.
@@ -143,7 +152,7 @@ final class DataPool {
     var level: DataDemand.Level { isEager || isZeroCopy ? .heavy : demand.level(at: loop.now) }
 
     /// Whether the session alone would serve the traffic as well.
-    var isSurplus: Bool { level == .none }
+    private var isSurplus: Bool { level == .none }
 
     /// Changes whenever the server's machine acknowledges something of a connection; nil: none waits for that.
     var acknowledged: UInt64? {
@@ -206,7 +215,8 @@ final class DataPool {
         let takesSpare = event == .taken || event == .closed(wasIdle: true) || event == .closedEarly
         let own = takesSpare ? before - 1 : before
         let total = before + machine.busy
-        let count = machine.handle(event, now: loop.now, allowed: min(budget.room(for: level, own: own), budget.connectionsLeft))
+        let room = budget.room(for: max(level, demand.budgetLevel(at: loop.now)), own: own)
+        let count = machine.handle(event, now: loop.now, allowed: min(room, budget.connectionsLeft))
         budget.connectionsLeft -= machine.idle + machine.opening + machine.busy - total
         budget.count += machine.idle + machine.opening - before
         for _ in 0..<count { open() }
@@ -218,7 +228,8 @@ final class DataPool {
         guard let credential, let connector else { preconditionFailure("granted without a credential") }
         var target = ConnectTarget("/piko/v1/data/\(endpoint)")
         target.fields = ["x-piko-credential: \(credential)"]
-        if isInNeed { target.fields.append("x-piko-transport: \(Direct.needed)") }
+        let level = level
+        if level == .busy || isInNeed { target.fields.append("x-piko-transport: \(level == .busy ? Direct.shortcut : Direct.needed)") }
         target.raw = Direct.dataProtocol
         target.offersWebSocket = false
         target.showsToken = false
@@ -229,13 +240,15 @@ final class DataPool {
         let (session, number, renewals) = (session, sessionNumber, renewals)
         let attempt = connector.connect(target) { [unowned self] result in
             if let key { self.attempts[key] = nil }
-            self.opened(result, of: session, number: number, hasOldToken: renewals != self.renewals)
+            self.opened(result, of: session, number: number, for: level, hasOldToken: renewals != self.renewals)
         }
         key = ObjectIdentifier(attempt)
         attempts[ObjectIdentifier(attempt)] = attempt
     }
 
-    private func opened(_ result: Result<ServerConnection, ConnectError>, of session: Int, number: UInt64?, hasOldToken: Bool) {
+    private func opened(
+        _ result: Result<ServerConnection, ConnectError>, of session: Int, number: UInt64?, for level: DataDemand.Level, hasOldToken: Bool
+    ) {
         switch result {
         case .success(let connection):
             guard case .raw(let stream, let leftover) = connection.upgraded.carrier else {
@@ -244,6 +257,7 @@ final class DataPool {
             // The newest is good for the longest; one of a session that another has followed is of no use.
             if session == self.session, !hasOldToken, let fresh = connection.upgraded.credential { credential = fresh }
             let data = DataConnection(stream, leftover: leftover, connection, session: number, pool: self)
+            data.level = level
             if let node = data.node, !recentNodes.contains(node) { recentNodes = recentNodes.suffix(Self.recentNodesMax - 1) + [node] }
             connections[ObjectIdentifier(data)] = data
             if session == self.session, connection.upgraded.isHome { atHome.insert(ObjectIdentifier(data)) }

@@ -9,7 +9,7 @@ struct LossWatch {
     private static let roundTripMin = Duration.milliseconds(10)
     private static let interval = Duration.seconds(1)
 
-    private var running = 0
+    private(set) var running = 0
     private var losses: UInt32 = 0
     private var nextLook = Instant(nanoseconds: 0)
 

@@ -21,6 +21,8 @@ package protocol StreamOwner: AnyObject {
     /// An HTTP exchange began or ended on a stream, or a raw stream began.
     func exchangeBegan()
     func exchangeEnded()
+    /// In place of `exchangeBegan`, for a request that came through another worker or node.
+    func exchangeBeganAfterDetour()
     /// The stream carries bytes until its end: it is a TCP listener's, or was upgraded.
     func becameRaw()
     /// The stream has left TLS, and goes on over this socket.
@@ -32,6 +34,7 @@ package protocol StreamOwner: AnyObject {
 }
 
 extension StreamOwner {
+    package func exchangeBeganAfterDetour() { exchangeBegan() }
     package func leftTLS(for socket: Stream) {}
     package func carried(bodyBytes: UInt64) {}
     package func measured(_ stream: StreamExtent) {}

@@ -185,9 +185,6 @@ package final class TunnelListener {
         }
     }
 
-    /// An exchange or a raw stream began on the session: no data connection was at hand.
-    func sessionWasUsed() { pool?.missed() }
-
     /// A stream of the session carries bytes until its end.
     func streamBecameRaw() { pool?.consumed() }
 

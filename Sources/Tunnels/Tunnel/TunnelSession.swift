@@ -193,11 +193,15 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         connections[ObjectIdentifier(connection)] = nil
     }
 
-    func exchangeBegan() {
+    func exchangeBegan() { exchangeBegan(tookDetour: false) }
+
+    func exchangeBeganAfterDetour() { exchangeBegan(tookDetour: true) }
+
+    private func exchangeBegan(tookDetour: Bool) {
         noteUse()
         guard !isRetired, let pool = listener.pool else { return }
         if lossWatch.exchangeBegan(now: loop.now, state: { mux?.sendState }) { pool.sessionLostPackets() }
-        listener.sessionWasUsed()
+        pool.sessionWasUsed(tookDetour: tookDetour, isAlone: lossWatch.running == 1)
     }
 
     func exchangeEnded() { lossWatch.exchangeEnded() }

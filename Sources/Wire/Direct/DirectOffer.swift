@@ -17,6 +17,11 @@ public enum Direct {
     public static let unhealthy: StaticString = "unhealthy/1"
     /// In `x-piko-transport`, of a data connection: a stream that the session serves badly has just missed one.
     public static let needed: StaticString = "needed/1"
+    /// Likewise: the connection is only for small requests that can't share packets in the session.
+    /// In a session's 101: the server marks the requests that took a detour.
+    public static let shortcut: StaticString = "shortcut/1"
+    /// In `Connection`, of a request in the session: it came through another worker or node.
+    public static let detourOption: StaticString = "piko-detour"
     /// In `x-piko-transport`, of a 101: streams may leave TLS.
     public static let zeroCopy: StaticString = "zero-copy/1"
     /// Beside it, for a session: an address list of the endpoint or its tenant prevents that for now.

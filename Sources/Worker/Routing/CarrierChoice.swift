@@ -79,10 +79,14 @@ struct CarrierChoice {
         return endpoint.tunnels.contains(where: \.isFull) || !needs.isTCP && (endpoint.data?.reusableCount ?? 0) > 0
     }
 
+    /// Overlapping small requests cost less in the session, where they share packets, unless they need a detour to get there.
+    private var prefersSession: Bool { !origin.isOurs && !needs.becomesStream }
+
     private func data(of agent: UInt64? = nil, isLastResort: Bool = false) -> Carrier? {
         guard let pool = endpoint.data,
             let connection = needs.isTCP
-                ? pool.takeUnused(of: agent) : pool.take(isRepeatable: needs.isRepeatable || isLastResort, of: agent)
+                ? pool.takeUnused(of: agent)
+                : pool.take(isRepeatable: needs.isRepeatable || isLastResort, of: agent, prefersSession: prefersSession && !isLastResort)
         else { return nil }
         let number = DataUpstream.number(of: connection.agent)
         let place = port.agents.place(of: number, endpoint)
@@ -107,12 +111,21 @@ struct CarrierChoice {
                 ? tunnel.open(for: client, asks: mayDecline).map { .stream($0) }
                 : tunnel.upstream(fresh: !needs.isRepeatable || needs.isRetry, for: client).map { .exchange($0) }
             guard let kind else { continue }
-            if needs.isTCP ? endpoint.isDirect : tunnel.agent != nil { port.telemetry.dataShortage() }
+            if case .exchange(let upstream) = kind {
+                upstream.marksDetour = origin.isOurs && tunnel.agent != nil && tunnel.traits.isHTTPListener
+            }
+            if isShortage(using: tunnel) { port.telemetry.dataShortage() }
             let agent = ServingAgent(
                 place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.digests, traits: tunnel.traits)
             return Carrier(kind: kind, way: .session(tunnel.id), agent: agent, mayDecline: mayDecline)
         }
         return nil
+    }
+
+    /// Whether a data connection would have served better.
+    private func isShortage(using tunnel: Tunnel) -> Bool {
+        if needs.isTCP { return endpoint.isDirect }
+        return tunnel.agent != nil && !(prefersSession && endpoint.data?.hasOnlyShortcuts ?? true)
     }
 
     private func mayDecline(_ agent: AgentPlace?) -> Bool {

@@ -36,7 +36,7 @@ final class Steering {
             return (sender, .returned)
         }
         guard let endpoint = ServerNames(port).likelyEndpoint(of: name), let sibling = port.agents.onlyWorker(of: endpoint),
-            port.siblings.isLinked(sibling), port.routes.known(endpoint)?.isServedHere != true
+            port.siblings.isLinked(sibling), port.routes.known(endpoint).map({ mayLeave($0, for: sibling) }) != false
         else { return nil }
         let now = port.context.loop.now
         // A client that goes to a frozen worker is lost with it.
@@ -52,6 +52,13 @@ final class Steering {
         guard let secure = channel as? TLSChannel, let endpoint = name.flatMap(endpoint) else { return }
         clients.add(secure, of: endpoint)
         port.telemetry.count(RelayCounter.steered)
+    }
+
+    /// Small requests can share packets only at the session's worker, so some clients go there although this worker has shortcuts.
+    private func mayLeave(_ endpoint: Endpoint, for sibling: UInt32) -> Bool {
+        guard endpoint.isServedHere else { return true }
+        guard endpoint.tunnels.isEmpty, let pool = endpoint.data, pool.hasOnlyShortcuts else { return false }
+        return pool.steering.take(for: sibling, workers: port.routes.workerCount, now: port.context.loop.now)
     }
 
     /// Steered clients never use the second half of the descriptors.

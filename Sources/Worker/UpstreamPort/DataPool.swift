@@ -16,13 +16,21 @@ import PikoServerSettings
 import PikoTransport
 import PikoWire
 
+/// What an agent has asked of a data connection.
+struct DataPurpose {
+    /// For zero-copy.
+    var mayLeaveTLS = false
+    /// Whether it is only for small requests that can't share packets in the session.
+    var isShortcut = false
+}
+
 /// One data connection.
 final class DataUpstream: HTTPUpstream {
     /// Which agent's listener opened it.
     let agent: [UInt8]
     let token: TokenDigests
-    /// Whether its agent has asked for zero-copy.
-    fileprivate(set) var mayLeaveTLS = false
+    fileprivate var purpose = DataPurpose()
+    var mayLeaveTLS: Bool { purpose.mayLeaveTLS }
     private let owner: DataPool
     fileprivate let group: DataGroup
     fileprivate var place = -1
@@ -77,6 +85,9 @@ private final class DataGroup {
     let number: UInt64
     let idle: UpstreamPool
     var count = 0
+    var shortcutCount = 0
+    /// Then the agent's requests are small.
+    var hasOnlyShortcuts: Bool { shortcutCount == count }
     /// When the agent's token ends, and its connections with it; nil: never.
     var limit: ExpiryTimer?
     var expiry: UInt64?
@@ -108,6 +119,8 @@ final class DataPool {
     private var wakeUp: CallbackTimer?
     private var isClosed = false
     private var emptiedAt = Instant(nanoseconds: 0)
+    /// For clients that leave these shortcuts. Those that come faster mostly send one request, and the move would add a tenth to its cost.
+    var steering = SteeringBudget(perSecond: 2)
 
     /// How long the pool stays registered without a connection, while the endpoint has a session at this node.
     private static let emptyTime = Duration.seconds(5)
@@ -143,6 +156,8 @@ final class DataPool {
         return false
     }
 
+    var hasOnlyShortcuts: Bool { groups.allSatisfy(\.hasOnlyShortcuts) }
+
     var idleCount: Int { groups.reduce(0) { $0 + $1.idle.count } }
 
     /// Closes those that have been idle for at least this long.
@@ -173,15 +188,16 @@ final class DataPool {
     // MARK: Coming and going
 
     /// Takes over a data connection whose upgrade is done, or which a sibling gave. `limit`: when the agent's token ends.
-    func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenDigests, mayLeaveTLS: Bool = false) {
+    func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenDigests, purpose: DataPurpose) {
         let group = self.group(of: agent, token)
         group.traits = traits(of: group)
         if let limit, limit > group.expiry ?? 0 { extend(group, to: limit, token: token) }
         let connection = DataUpstream(channel, of: group, isUsed: isUsed, owner: self)
-        connection.mayLeaveTLS = mayLeaveTLS
+        connection.purpose = purpose
         connection.place = connections.count
         connections.append(connection)
         group.count += 1
+        if purpose.isShortcut { group.shortcutCount += 1 }
         retirement?.cancel()
         table.telemetry.dataConnectionOpened()
         if group.idle.add(connection) {
@@ -243,6 +259,7 @@ final class DataPool {
         connection.place = -1
         if let index = groups.firstIndex(where: { $0 === connection.group }) {
             groups[index].count -= 1
+            if connection.purpose.isShortcut { groups[index].shortcutCount -= 1 }
             if groups[index].count == 0 { groups.remove(at: index).limit = nil }
         }
         if !endpoint.waiting.isEmpty { serveWaitingSoon() }
@@ -290,22 +307,29 @@ final class DataPool {
 
     /// A connection for an exchange, of each agent in turn. `isRepeatable`: the request may be sent again. One that may not is
     /// not put on a connection that has been idle for so long that it may be dead, if it has another way.
-    /// `agent`: of that one alone.
-    func take(isRepeatable: Bool, of agent: UInt64? = nil) -> DataUpstream? {
-        take(of: agent) { pool in
-            guard let next = pool.next else { return nil }
+    /// `agent`: of that one alone. `prefersSession`: no shortcut, if the request can share packets in the session.
+    func take(isRepeatable: Bool, of agent: UInt64? = nil, prefersSession: Bool) -> DataUpstream? {
+        take(of: agent) { group in
+            if prefersSession, group.hasOnlyShortcuts, sharesPackets(group) { return nil }
+            guard let next = group.idle.next else { return nil }
             if !isRepeatable, table.loop.now - next.idleSince >= HTTPUpstream.doubtAfter { return nil }
-            return pool.take()
+            return group.idle.take()
         }
     }
 
-    /// A connection on which nothing was sent yet, for a raw stream.
-    func takeUnused(of agent: UInt64? = nil) -> DataUpstream? { take(of: agent) { $0.takeUnused() } }
+    /// Whether this worker has the agent's session, and a request would overlap another.
+    private func sharesPackets(_ group: DataGroup) -> Bool {
+        guard let tunnel = endpoint.tunnels.first(where: { $0.agent == group.agent }) else { return false }
+        return tunnel.isInUse || group.idle.count < group.count
+    }
 
-    private func take(of agent: UInt64?, _ take: (UpstreamPool) -> HTTPUpstream?) -> DataUpstream? {
+    /// A connection on which nothing was sent yet, for a raw stream.
+    func takeUnused(of agent: UInt64? = nil) -> DataUpstream? { take(of: agent) { $0.idle.takeUnused() } }
+
+    private func take(of agent: UInt64?, _ take: (DataGroup) -> HTTPUpstream?) -> DataUpstream? {
         for step in 0..<groups.count {
             let index = (nextGroup + step) % groups.count
-            guard agent == nil || groups[index].number == agent, let connection = take(groups[index].idle) as? DataUpstream else {
+            guard agent == nil || groups[index].number == agent, let connection = take(groups[index]) as? DataUpstream else {
                 continue
             }
             nextGroup = index + 1

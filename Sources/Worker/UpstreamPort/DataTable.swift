@@ -57,7 +57,7 @@ final class DataTable {
     /// Takes over a data connection of the endpoint: its upgrade is done, or a sibling gave it. `limit`: when the agent's token ends.
     func adopt(
         _ channel: Channel, endpoint: Endpoint, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenDigests,
-        mayLeaveTLS: Bool = false
+        purpose: DataPurpose = DataPurpose()
     ) {
         guard !hasLeft(agent) else {
             telemetry.connectionClosed(.upstream)
@@ -68,7 +68,7 @@ final class DataTable {
         if !review.isScheduled { review.schedule(after: DataKeepAlive.reviewInterval) }
         let current = routes.endpoint(named: endpoint.name)
         let isNewPool = current.data == nil
-        pool(of: current).add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token, mayLeaveTLS: mayLeaveTLS)
+        pool(of: current).add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token, purpose: purpose)
         if isNewPool { current.agentMayBeBack() }
     }
 

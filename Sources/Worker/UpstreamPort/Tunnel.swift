@@ -240,6 +240,9 @@ final class Tunnel: MuxSessionDelegate {
     /// Whether a stream waits for a request.
     var hasIdle: Bool { !isHeld && (pool.count > 0 || logins.values.contains(where: \.isIdle)) }
 
+    /// Whether a stream carries a request or a connection.
+    var isInUse: Bool { session?.streamCount ?? 0 > pool.count }
+
     /// Whether new requests wait, so that the session can become idle.
     var isHeld = false { didSet { if oldValue, !isHeld { endpoint.serveWaiting() } } }
 

@@ -241,7 +241,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             (tunnel.agent != nil, Direct.transport), (tunnel.hasPreambles, Direct.preambles), (heedsHealth, Direct.health),
             (path == .intact, Direct.probes), (path == .rewritten, Direct.rewritten), (isZeroCopy, Direct.zeroCopy),
             (isZeroCopy && ZeroCopy.hasAddressList(tunnel.endpoint, port.authentications), Direct.addressList),
-            (path == .intact, Direct.echoes),
+            (path == .intact, Direct.echoes), (tunnel.agent != nil && tunnel.traits.isHTTPListener, Direct.shortcut),
         ]
         let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
@@ -340,6 +340,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             answer.append("x-piko-transport: \(Direct.zeroCopy)\(isHome ? ", \(Direct.home)" : "")\r\n")
         }
         answer.append("\r\n")
+        let isShortcut = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.shortcut) }
+        let purpose = DataPurpose(mayLeaveTLS: mayLeaveTLS, isShortcut: isShortcut)
         var leftover = ByteBuffer()
         let hasEnded = clientHasEnded
         let channel = takeOver(leftover: &leftover)
@@ -354,7 +356,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         channel.write(answer.span)
         port.data.adopt(
             channel, endpoint: endpoint, agent: credential.agent, isUsed: false, limit: credential.limit, token: credential.token,
-            mayLeaveTLS: mayLeaveTLS)
+            purpose: purpose)
     }
 
     /// The credential that the request has, when a data connection of the endpoint may be taken, and the endpoint: it is the credential
