@@ -219,7 +219,6 @@ final class Node {
         registry = Registry(parts.loop, routes, processes: ProcessTable(parts.loop, program: parts.program), counters: counters)
         connectPool()
         lostWorkers = pool.adoptWorkers(of: state)
-        pool.dispatcher.gate.clients.nodes = state.nodeAddresses
         if state.wasAccepting { acceptQueued = { [unowned self] in ports.acceptQueued(pool.dispatcher, counters: counters) } }
         connectParts()
         readiness.resume(isOutOfUse: state.isOutOfUse)

@@ -384,24 +384,28 @@ def test_a_node_serves_while_it_writes_shared_settings(disk, joined, step):
     assert "shared settings" not in json.dumps(second.status("problems"))
 
 
-def test_a_node_accepts_connections_while_an_upgrade_loads_its_records(disk, joined, share):
-    node = joined(1).nodes[0]
+@pytest.mark.parametrize("limit", [None, "max-connections-per-ip", "max-connection-rate"])
+def test_a_node_accepts_connections_while_an_upgrade_loads_its_records(disk, joined, share, limit):
+    """A limited port waits, because its gate would still count the connections that have ended meanwhile."""
+    node = joined(1, *[f"--admin.limits.{limit}=500"] * bool(limit)).nodes[0]
     share(node, node.invite("ada"), "ada")
     assert node.get("ada").status == 200
 
     def is_next_program():
         return b"PIKO_TAKE_OVER=upgrade" in Path(f"/proc/{node.server.pid}/environ").read_bytes()
 
-    with ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
         # Only the next program waits for the lock. Its next file is that of the records.
         with disk.hung(node.state / "server.lock"):
             upgrading = pool.submit(node.run, "upgrade")
             wait_until(is_next_program, DEADLINE, node.server.tail)
-            with Connection(node.admin, timeout=DEADLINE) as client:
-                (disk.folder / "draft").symlink_to(node.state / "records")
-                (disk.folder / "draft").rename(disk.folder / "hung")
-                assert client.request(target="/health", host=node.host).status == 200
-                assert not upgrading.done()
+            client = stack.enter_context(Connection(node.admin, timeout=DEADLINE))
+            answer = pool.submit(client.request, target="/health", host=node.host)
+            (disk.folder / "draft").symlink_to(node.state / "records")
+            (disk.folder / "draft").rename(disk.folder / "hung")
+            assert bool(wait([answer], timeout=1 if limit else DEADLINE).done) == (limit is None)
+            assert not upgrading.done()
+        assert answer.result().status == 200
         assert upgrading.result().returncode == 0, upgrading.result().stderr
     assert node.get("ada").status == 200
 

@@ -75,6 +75,9 @@ struct ConnectionGate {
         }
     }
 
+    /// Whether the port's limits need a running loop, which brings the time and the workers' reports of ended connections.
+    func needsLoop(_ kind: ListenerKind) -> Bool { ports[kind.place].perAddressMax > 0 || ports[kind.place].rate != nil }
+
     /// Why the connection may not come in; nil: it may, and is counted. `open`: how many the port has.
     mutating func judge(_ kind: ListenerKind, _ address: IPAddress?, now: Instant, open: () -> UInt64) -> GateRefusal? {
         let place = kind.place

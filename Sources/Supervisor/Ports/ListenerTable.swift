@@ -234,7 +234,7 @@ final class ListenerTable {
     /// Hands on what waits in the kernel's queues, as far as the workers have room. For long work without a turn of the loop.
     func acceptQueued(_ dispatcher: ConnectionDispatcher, counters: Counters) {
         guard admitsTraffic else { return }
-        for socket in sockets where socket.kind != .udp {
+        for socket in sockets where socket.kind != .udp && !dispatcher.gate.needsLoop(socket.kind) {
             for _ in 0..<dispatcher.roomForNew where !dispatcher.isFull {
                 guard let connection = Listener.accept(from: socket.descriptor) else { break }
                 counters.add(socket.kind.label.accepted)

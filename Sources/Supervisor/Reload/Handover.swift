@@ -129,7 +129,6 @@ final class Handover {
             settings: previous?.settings ?? lifecycle.setup.differing, counters: memory.counters.descriptor,
             supervisorProgram: parts.own.description, workerProgram: parts.program.description)
         state.wasAccepting = parts.ports.admitsTraffic
-        state.nodeAddresses = pool.dispatcher.gate.clients.nodes
         state.tunnels = registry.routes.tunnels
         state.losses = registry.routes.losses
         state.quotas = memory.quotas.descriptor

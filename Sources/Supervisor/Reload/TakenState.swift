@@ -98,8 +98,6 @@ struct TakenState {
     private(set) var droppedCount = 0
     /// Whether visitors got in until the handover. The workers then have all the guards that they need for more.
     var wasAccepting = false
-    /// The other nodes' addresses, which the gate's limits don't apply to.
-    var nodeAddresses: Set<IPAddress> = []
     /// The control socket: its path and descriptor.
     var control: Program?
     var cluster: Cluster?
@@ -260,7 +258,6 @@ struct TakenState {
             JSONMember("counters", number(counters)), JSONMember("supervisor_program", program(supervisorProgram)),
             JSONMember("worker_program", program(workerProgram)), JSONMember("tunnels", number(tunnels.count)),
             JSONMember("accepting", .bool(wasAccepting)),
-            JSONMember("node_addresses", .array(nodeAddresses.map { .string($0.description) })),
             JSONMember("quotas", number(quotas)), JSONMember("agents", number(agents)), JSONMember("usage", number(usage)),
         ]
         if let nextWorkerProgram { members.append(JSONMember("next_worker_program", program(nextWorkerProgram))) }
@@ -335,7 +332,6 @@ struct TakenState {
         directKey = try fields.hex("direct_key")
         isOutOfUse = json["out_of_use"] == .bool(true)
         wasAccepting = json["accepting"] == .bool(true)
-        nodeAddresses = Set((json["node_addresses"]?.array ?? []).compactMap { $0.string.flatMap { IPAddress(text: $0) } })
         currentGeneration = try fields.number("current_generation")
         nextGeneration = try fields.number("next_generation")
         nextWorker = try fields.number("next_worker")
