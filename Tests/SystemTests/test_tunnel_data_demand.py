@@ -88,6 +88,20 @@ def test_overlapping_requests_share_the_session_and_lone_ones_do_not(new_node, r
         wait_until(lambda: requests_on_data_connections(node, client, host) == 30, 30 * SLOW, "a shortcut")
 
 
+def test_a_replica_with_data_connections_makes_no_shortage_of_the_others_choice(new_node, peers, endpoint, host, transport):
+    node = new_node(workers=1)
+    sessions = [peers.call(agents.Agent.connect(node.upstream, endpoint, agents.Recorder(), headers=[direct.OFFER])) for _ in range(2)]
+    pool = direct.DataPool(sessions[0], node.upstream, 2)
+    peers.call(pool.fill())
+    wait_until(lambda: data_connections(node) == 2, 10 * SLOW, "the data connections")
+    with Connection(node.proxy) as client:
+        assert 0 < requests_on_data_connections(node, client, host) < 30
+    assert metric(node, "piko_direct_shortages_total") == 0
+    pool.end()
+    for session in sessions:
+        peers.call(session.close())
+
+
 def test_overlapping_requests_get_data_connections_for_detours_and_bulk_data(new_node, real_agent, service, endpoint, host):
     node, held = new_node(workers=2, tls=True), Held()
     real_agent(node.upstream, "http", endpoint, service(held).port, *AUTO)

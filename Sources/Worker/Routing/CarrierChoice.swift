@@ -125,7 +125,8 @@ struct CarrierChoice {
     /// Whether a data connection would have served better.
     private func isShortage(using tunnel: Tunnel) -> Bool {
         if needs.isTCP { return endpoint.isDirect }
-        return tunnel.agent != nil && !(prefersSession && endpoint.data?.hasOnlyShortcuts ?? true)
+        guard let agent = tunnel.agent else { return false }
+        return !prefersSession || endpoint.data?.hasOnlyShortcuts(of: agent) == false
     }
 
     private func mayDecline(_ agent: AgentPlace?) -> Bool {

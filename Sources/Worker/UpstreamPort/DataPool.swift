@@ -158,6 +158,8 @@ final class DataPool {
 
     var hasOnlyShortcuts: Bool { groups.allSatisfy(\.hasOnlyShortcuts) }
 
+    func hasOnlyShortcuts(of agent: [UInt8]) -> Bool { groups.allSatisfy { $0.hasOnlyShortcuts || $0.agent != agent } }
+
     var idleCount: Int { groups.reduce(0) { $0 + $1.idle.count } }
 
     /// Closes those that have been idle for at least this long.
