@@ -9,9 +9,10 @@ import pytest
 from peer.http1 import wait_until
 from support.domain import DEADLINE, Laptop, piko, succeeds
 from support.events import call, events
+from support.fleets import checksum, store_devices
 from support.staff import new_vendor, vendor  # noqa: F401
 from support.tokens import SECRET
-from support.users import team  # noqa: F401
+from support.users import Member, team  # noqa: F401
 
 ACME = ("--tenant-id", "acme")
 
@@ -138,3 +139,18 @@ def test_staff_connect_by_an_alias_that_no_agent_can_take(vendor, boxes, tmp_pat
         runs = pool.map(lambda _: connect("--alias", "acme/berlin-1-ssh"), range(25))
     assert {done.stdout + done.stderr for done in runs} == {"ping"}
     assert vendor.get("berlin-1.acme.localhost", vendor.customer("acme")).status == 502
+
+
+def test_an_alias_finds_its_device_in_a_fleet_of_many_pages(tmp_path):
+    store_devices([tmp_path / "state"], 5_000)
+    node = Member(tmp_path)
+    admin = ["--server.url", f"http://{node.ready['admin_addr']}"]
+    for number in range(4):
+        name = f"pump-{checksum(b'%d' % number):020d}"
+        succeeds("fleet", "name", name, f"site-{number}", *node.control)
+        for way in (node.control, admin):
+            assert json.loads(succeeds("fleet", "show", f"site-{number}", "--json", *way))["name"] == name
+    pages = [node.status(f"devices/alias-{alias.encode().hex()}")["pages"] for alias in ("site-1", "ite-1")]
+    assert list(map(len, pages)) == [1, 0]
+    assert "no such device" in piko("fleet", "show", "site-9", *node.control).stderr
+    node.stop()

@@ -9,6 +9,7 @@ internal import PikoFleet
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoTelemetry
+internal import PikoText
 
 /// Talks to a cluster about its devices.
 final class FleetClient {
@@ -68,6 +69,13 @@ final class FleetClient {
         }
         if nodes.isEmpty, let failure { throw failure }
         return devices
+    }
+
+    /// The pages that may have a device with this name or alias. Nil if the node doesn't tell.
+    func pages(ofDeviceCalled name: String) -> Set<Int>? {
+        let node = config.controlSocket.isEmpty ? config.status.forward : "local"
+        guard let numbers = (try? get("alias-\(Hex.encode(Array(name.utf8)))", from: node))?["pages"]?.array else { return nil }
+        return Set(numbers.compactMap { $0.integer.map { Int($0) } } + [InventoryPages.page(of: name)])
     }
 
     /// What devices have reported of an order, by key. Nodes that don't answer are left out.

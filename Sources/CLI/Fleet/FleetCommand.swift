@@ -169,9 +169,8 @@ enum FleetCommand {
         -> DeviceView
     {
         let name = invocation.arguments[0]
-        // An alias does not tell its device's page.
         let isOwnName = DeviceAlias.hasDeviceID(name) || name.contains("@")
-        let listed = try client.list(onPages: isOwnName ? [InventoryPages.page(of: name)] : nil)
+        let listed = try client.list(onPages: isOwnName ? [InventoryPages.page(of: name)] : client.pages(ofDeviceCalled: name))
         let found = listed.filter { $0.isCalled(name) && $0.matches(config, now: now) }
         if found.isEmpty { throw CommandFailure("\(VisibleText.escaping(name)): no such device; see piko fleet list") }
         guard found.count == 1 else { throw CommandFailure(DeviceView.ambiguity(of: name, among: found)) }

@@ -25,6 +25,12 @@ final class AliasRecords {
     /// Without the tenant's name.
     func alias(of device: String) -> String? { index.aliases[device].map(NameSearch.ownName) }
 
+    /// The keys of the devices with this alias. Without a tenant's name, it is that of any tenant.
+    func devices(called alias: String) -> [String] {
+        let ending = Array("/\(alias)".utf8)
+        return index.aliases.filter { $0.value == alias || $0.value.utf8.suffix(ending.count).elementsEqual(ending) }.map(\.key)
+    }
+
     func readAll() { for record in parts.records.records(of: Self.kind) { read(record.key) } }
 
     func recordsChanged(_ keys: [RecordKey]) {

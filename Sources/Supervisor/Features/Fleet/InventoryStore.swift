@@ -6,6 +6,7 @@ import PikoFleet
 import PikoJSON
 import PikoReactor
 import PikoTelemetry
+import PikoText
 
 /// This node's inventory. A key is TENANT/NAME or NAME.
 final class InventoryStore {
@@ -112,8 +113,14 @@ final class InventoryStore {
     // MARK: For operators
 
     /// One page by its number, or the devices that have reported "order-ID". Without either: all agents if they are few, and otherwise
-    /// only the number of pages to ask for.
+    /// only the number of pages to ask for. "alias-HEX" gives the numbers of the pages whose devices have that alias.
     func report(page: Substring) -> Report {
+        if page.hasPrefix("alias-"), let alias = Hex.decode(page.dropFirst(6).utf8) {
+            let numbers = Set(aliases.devices(called: String(decoding: alias, as: UTF8.self)).map(InventoryPages.page))
+            var report = Report(status: 200)
+            report.body = JSONValue(fields: ["pages": .array(numbers.map { .integer(Int64($0)) })]).documentBytes
+            return report
+        }
         let order = page.hasPrefix("order-") ? String(page.dropFirst(6)) : nil
         var wanted = order != nil || pages.reduce(0) { $0 + $1.bytes } <= Self.oneAnswerBytesMax ? pages.indices : 0..<0
         if !page.isEmpty, order == nil {
