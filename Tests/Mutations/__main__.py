@@ -10,12 +10,12 @@ import time
 from pathlib import Path
 
 from . import choice, trials
-from .build import build
+from .build import build, build_optimised
 from .progress import Progress
 from .report import print_report
 from .runner import Runner
 from .switches import Switch, find_switches, source_files
-from .workspace import WORK, Failure
+from .workspace import OPTIMISED_PROGRAMS, PROGRAMS, WORK, Failure
 
 
 class Parser(argparse.ArgumentParser):
@@ -40,6 +40,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--minutes", type=positive, default=240)
     parser.add_argument("--jobs", type=positive, default=2 * len(os.sched_getaffinity(0)))
     parser.add_argument("--everywhere", action="store_true")
+    parser.add_argument("--optimised", action="store_true")
     parser.add_argument("--list", action="store_true")
     options = parser.parse_intermixed_args()
     files = source_files()
@@ -71,7 +72,10 @@ def check(options: argparse.Namespace) -> None:
     chosen = [switch for switch in chosen if switch.number in numbers]
     if not chosen:
         raise Failure("none of the chosen switches compiles; choose other lines")
-    try_switches(options, chosen, len(possible), WORK / f"journal-{source_digest}", deadline)
+    if options.optimised:
+        build_optimised()
+    journal = WORK / f"journal-{source_digest}{'-optimised' if options.optimised else ''}"
+    try_switches(options, chosen, len(possible), journal, deadline)
 
 
 def try_switches(options: argparse.Namespace, switches: list[Switch], switch_count: int, journal: Path, deadline: float) -> None:
@@ -79,11 +83,14 @@ def try_switches(options: argparse.Namespace, switches: list[Switch], switch_cou
     # The journal closes first. After an interrupt, it must not learn of tests that fail because their programs are gone.
     with tempfile.TemporaryDirectory(prefix="piko-mutations-") as folder, contextlib.closing(Progress(journal, groups)) as progress:
         os.chmod(folder, 0o755)
-        runners = [Runner(Path(folder, str(number)), switch_count) for number in range(options.jobs)]
+        programs = OPTIMISED_PROGRAMS if options.optimised else PROGRAMS
+        runners = [Runner(Path(folder, str(number)), programs, switch_count) for number in range(options.jobs)]
         print(f"== Recording {len(progress.unrecorded())} of {len(progress.groups)} suites and files in {journal}")
         trials.side_by_side(progress.unrecorded(), runners, deadline, functools.partial(trials.record, progress))
         print(f"== Trying {len(switches)} switches")
-        trials.side_by_side(switches, runners, deadline, functools.partial(trials.try_next_tests, progress))
+        trials.side_by_side(switches, runners, deadline, functools.partial(trials.try_alone, progress))
+        print("== Trying the uncaught switches together")
+        trials.side_by_side(groups, runners, deadline, functools.partial(trials.try_together, progress, switches))
         print_report(progress, switches)
 
 

@@ -5,7 +5,7 @@ import shutil
 from collections import defaultdict
 
 from .switches import Switch, with_switches
-from .workspace import COPY, PROGRAMS, ROOT, WORK, Failure, digest, project_files, swift_build
+from .workspace import COPY, OPTIMISED_PROGRAMS, PROGRAMS, ROOT, WORK, Failure, digest, project_files, swift_build
 
 MANIFEST_ADDITION = b"""
 // The tidy tests judge the text of the source, which has switches in it here.
@@ -38,6 +38,13 @@ def build(switches: list[Switch]) -> tuple[list[Switch], str]:
             for switch in sorted(dropped, key=lambda switch: switch.number):
                 print(f"does not compile: {switch}")
                 print(switch.lasting_name, file=file)
+
+
+def build_optimised() -> None:
+    """Builds the programs of the copy once more, after `build` has dropped the switches that don't compile."""
+    log = WORK / "build-optimised.log"
+    if not swift_build(COPY, OPTIMISED_PROGRAMS.parent, log, "-Xswiftc", "-suppress-warnings", is_optimised=True):
+        raise Failure(f"the optimised copy did not build; see {log}, or leave out --optimised")
 
 
 def suspects(switches: list[Switch], path: str, line: int, message: str) -> list[Switch]:

@@ -15,6 +15,8 @@ from .runner import Result, is_system_test
 # Starting pytest and a node costs about this much, so system tests run in batches.
 START_SECONDS = 2
 BATCH_SECONDS = 20
+# Most switches fail one of their first tests. After this much testing, a switch is tried together with the others that are left.
+ALONE_SECONDS = 15
 
 
 @dataclass(frozen=True)
@@ -33,6 +35,7 @@ class Group:
 class Test:
     name: str
     key: str
+    group: Group
     seconds: float
     affecting: int
 
@@ -68,8 +71,8 @@ class Progress:
         rows = [[result.name, result.passed, result.seconds, f"{result.affecting:x}"] for result in results]
         self._note(group=group.key, results=rows)
 
-    def note_trial(self, switch: int, passed: list[Test], failed: list[Test]) -> None:
-        self._note(switch=switch, passed=[test.key for test in passed], failed=[test.key for test in failed])
+    def note_trial(self, switches: list[int], passed: list[Test], failed: list[Test]) -> None:
+        self._note(switches=switches, passed=[test.key for test in passed], failed=[test.key for test in failed])
 
     def note_unreliable(self, test: Test) -> None:
         self._note(unreliable=test.key)
@@ -92,7 +95,18 @@ class Progress:
             return []
         return sorted((test for test in self.affected(switch) if test.key not in self.passed[switch]), key=lambda test: test.cost)
 
+    def could_catch(self, test: Test, switch: int) -> bool:
+        is_untried = test.key in self.tests and test.key not in self.passed[switch]
+        return is_untried and bool(test.affecting >> switch & 1) and not self.catcher(switch)
+
+    def tests_of(self, group: Group) -> list[Test]:
+        with self.lock:
+            return [test for test in self.tests.values() if test.group == group]
+
     def next_batch(self, switch: int) -> list[Test]:
+        """The next tests for this switch alone."""
+        if sum(test.seconds for test in self.affected(switch) if test.key in self.passed[switch]) >= ALONE_SECONDS:
+            return []
         remaining = self.remaining(switch)
         if not remaining or not is_system_test(remaining[0].name):
             return remaining[:1]
@@ -108,9 +122,10 @@ class Progress:
             self._apply(fact)
 
     def _apply(self, fact: dict[str, Any]) -> None:
-        if "switch" in fact:
-            self.passed[fact["switch"]].update(fact["passed"])
-            self.failed[fact["switch"]].update(fact["failed"])
+        if "switches" in fact:
+            for switch in fact["switches"]:
+                self.passed[switch].update(fact["passed"])
+                self.failed[switch].update(fact["failed"])
         elif "unreliable" in fact:
             if test := self.tests.pop(fact["unreliable"], None):
                 self.unreliable.add(test.name)
@@ -119,6 +134,6 @@ class Progress:
             for name, passed, seconds, affecting in fact["results"]:
                 key = f"{group.digest} {name}"
                 if passed:
-                    self.tests[key] = Test(name, key, seconds, int(affecting, 16))
+                    self.tests[key] = Test(name, key, group, seconds, int(affecting, 16))
                 else:
                     self.unreliable.add(name)

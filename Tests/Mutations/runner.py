@@ -1,4 +1,4 @@
-"""Runs tests on the copy, with one switch on or none.
+"""Runs tests on the copy, with some switches on or none.
 
 A unit test is a whole suite here, such as `WireTests.RouteTreeTests`, and has a process of its own. A system test has pytest's name.
 """
@@ -12,6 +12,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -48,24 +49,24 @@ def unit_suites() -> list[str]:
 class Runner:
     """Runs one thing at a time. It has its own switchboard, and its own programs beside it, where every user can reach them."""
 
-    def __init__(self, folder: Path, switch_count: int) -> None:
+    def __init__(self, folder: Path, programs: Path, switch_count: int) -> None:
         self.switch_count = switch_count
         self.board = folder / "switchboard"
         self.report = folder / "report"
         self.log = folder / "log"
         folder.mkdir()
-        for program in PROGRAMS.iterdir():
+        for program in programs.iterdir():
             if program.is_file() and os.access(program, os.X_OK) and program != UNIT_PROGRAM:
                 shutil.copy(program, folder)
         self.environment = {
             **os.environ, "PIKO_BIN": str(folder), "PIKO_SWITCHBOARD": str(self.board), "PIKO_SWITCH_REPORT": str(self.report),
         }
 
-    def run(self, names: list[str], switch_on: int | None, seconds_max: float) -> list[Result]:
+    def run(self, names: list[str], switches_on: Collection[int], seconds_max: float) -> list[Result]:
         """Takes one unit test or several system tests. With a switch on, it stops at the first failure."""
-        switchboard.create(self.board, self.switch_count, switch_on)
+        switchboard.create(self.board, self.switch_count, switches_on)
         if is_system_test(names[0]):
-            return self._run_system_tests(names, switch_on is not None, seconds_max)
+            return self._run_system_tests(names, bool(switches_on), seconds_max)
         [name] = names
         start = time.monotonic()
         status = self._execute([*UNIT_TESTS, "--no-parallel", "--filter", rf"^{re.escape(name)}[/(]"], COPY, seconds_max)

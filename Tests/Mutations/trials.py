@@ -68,7 +68,7 @@ def side_by_side(jobs: list[Job], runners: list[Runner], deadline: float, step: 
 
 
 def record(progress: Progress, group: Group, runner: Runner) -> bool:
-    results = runner.run([group.name], None, RECORDING_SECONDS_MAX)
+    results = runner.run([group.name], [], RECORDING_SECONDS_MAX)
     progress.note_recording(group, results)
     for result in results:
         if not result.passed:
@@ -76,33 +76,63 @@ def record(progress: Progress, group: Group, runner: Runner) -> bool:
     return False
 
 
-def try_next_tests(progress: Progress, switch: Switch, runner: Runner) -> bool:
+def try_alone(progress: Progress, switch: Switch, runner: Runner) -> bool:
     """Returns whether the switch needs another turn."""
     batch = progress.next_batch(switch.number)
-    if not batch:
+    if batch and (suspect := try_batch(progress, [switch], batch, runner)):
+        confirm(progress, switch, suspect, runner)
+    return bool(batch)
+
+
+def try_together(progress: Progress, switches: list[Switch], group: Group, runner: Runner) -> bool:
+    """Runs a group's tests with all uncaught switches on, so that the survivors share one run. Returns whether it needs another turn."""
+    tests = [test for test in progress.tests_of(group) if open_to(progress, test, switches)]
+    if not tests:
         return False
-    outcomes = run(runner, batch, switch.number)
-    progress.note_trial(switch.number, passed=[test for test in batch if outcomes.get(test.name)], failed=[])
-    if suspects := [test for test in batch if not outcomes.get(test.name)]:
-        # The others did not start. Pytest chooses the order.
-        first_failure = next((name for name, passed in outcomes.items() if not passed), None)
-        confirm(progress, switch, next((test for test in suspects if test.name == first_failure), suspects[0]), runner)
+    chosen = [switch for switch in switches if any(progress.could_catch(test, switch.number) for test in tests)]
+    if suspect := try_batch(progress, chosen, tests, runner):
+        bisect(progress, chosen, suspect, runner)
     return True
+
+
+def open_to(progress: Progress, test: Test, switches: list[Switch]) -> list[Switch]:
+    return [switch for switch in switches if progress.could_catch(test, switch.number)]
+
+
+def try_batch(progress: Progress, switches: list[Switch], batch: list[Test], runner: Runner) -> Test | None:
+    """Returns the test that failed, if any."""
+    outcomes = run(runner, batch, switches)
+    progress.note_trial([switch.number for switch in switches], passed=[test for test in batch if outcomes.get(test.name)], failed=[])
+    suspects = [test for test in batch if not outcomes.get(test.name)]
+    # The others did not start. Pytest chooses the order.
+    first_failure = next((name for name, passed in outcomes.items() if not passed), None)
+    return next((test for test in suspects if test.name == first_failure), next(iter(suspects), None))
+
+
+def bisect(progress: Progress, switches: list[Switch], test: Test, runner: Runner) -> None:
+    """Finds the switches that make the test fail, after it has failed with all of them on."""
+    switches = open_to(progress, test, switches)
+    if len(switches) == 1:
+        confirm(progress, switches[0], test, runner)
+        return
+    middle = len(switches) // 2
+    for half in (switches[:middle], switches[middle:]):
+        if (half := open_to(progress, test, half)) and try_batch(progress, half, [test], runner):
+            bisect(progress, half, test, runner)
 
 
 def confirm(progress: Progress, switch: Switch, test: Test, runner: Runner) -> None:
     """A test catches a switch only if it passes without the switch, and then fails with it a second time."""
-    if not run(runner, [test], None).get(test.name):
+    if not run(runner, [test], []).get(test.name):
         print(f"does not pass without a switch: {test.name}")
         progress.note_unreliable(test)
-    elif run(runner, [test], switch.number).get(test.name):
-        progress.note_trial(switch.number, passed=[test], failed=[])
-    else:
+    elif try_batch(progress, [switch], [test], runner):
         print(f"caught: {switch}\n    by {test.name}")
-        progress.note_trial(switch.number, passed=[], failed=[test])
+        progress.note_trial([switch.number], passed=[], failed=[test])
 
 
-def run(runner: Runner, tests: list[Test], switch_on: int | None) -> dict[str, bool]:
+def run(runner: Runner, tests: list[Test], switches_on: list[Switch]) -> dict[str, bool]:
     """Whether each test has passed, in the order of the run. A test that hangs has failed."""
     seconds_max = 10 + 5 * (max(test.cost for test in tests) + sum(test.seconds for test in tests))
-    return {result.name: result.passed for result in runner.run([test.name for test in tests], switch_on, seconds_max)}
+    results = runner.run([test.name for test in tests], [switch.number for switch in switches_on], seconds_max)
+    return {result.name: result.passed for result in results}

@@ -9,6 +9,7 @@ ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / ".build/mutations"
 COPY = WORK / "copy"
 PROGRAMS = WORK / "build/debug"
+OPTIMISED_PROGRAMS = WORK / "optimised/release"
 
 
 class Failure(Exception):
@@ -32,9 +33,10 @@ def project_files(*patterns: str) -> list[str]:
     return sorted({path for path in listed.split("\0") if (ROOT / path).is_file()})
 
 
-def swift_build(package: Path, scratch: Path, log: Path, *flags: str) -> bool:
-    """An unoptimised build like that of script/test. Returns whether it succeeded."""
-    command: list[str | Path] = ["bash", "-c", '. script/lib/swift.sh; test_build "$@"', "build"]
+def swift_build(package: Path, scratch: Path, log: Path, *flags: str, is_optimised: bool = False) -> bool:
+    """One of the builds of script/test. Returns whether it succeeded."""
+    function = "PIKO_BUILD_FLAGS='' release_build LibraryDriver" if is_optimised else "test_build"
+    command: list[str | Path] = ["bash", "-c", f'. script/lib/swift.sh; {function} "$@"', "build"]
     command += ["--package-path", package, "--scratch-path", scratch, "-debug-info-format", "none", *flags]
     with log.open("w") as file:
         return subprocess.run(command, cwd=ROOT, stdout=file, stderr=subprocess.STDOUT).returncode == 0

@@ -24,15 +24,15 @@ def switch(number=0, path="Sources/Wire/A.swift", line=1, kind="true", offsets=r
 
 
 class FakeRunner:
-    """`fails` takes a test's name and the switch that is on."""
+    """`fails` takes a test's name and the numbers of the switches that are on."""
 
     def __init__(self, fails):
         self.fails = fails
         self.runs = []
 
-    def run(self, names, switch_on, seconds_max):
+    def run(self, names, switches_on, seconds_max):
         self.runs.append(names)
-        return [Result(name, not self.fails(name, switch_on)) for name in names]
+        return [Result(name, not self.fails(name, set(switches_on))) for name in names]
 
 
 @pytest.fixture
@@ -46,10 +46,15 @@ def progress(tmp_path):
     progress.close()
 
 
-def try_to_the_end(progress, fails):
+def try_to_the_end(progress, fails, count=1):
     runner = FakeRunner(fails)
-    while trials.try_next_tests(progress, switch(), runner):
-        pass
+    switches = [switch(number) for number in range(count)]
+    for one in switches:
+        while trials.try_alone(progress, one, runner):
+            pass
+    for group in progress.groups.values():
+        while trials.try_together(progress, switches, group, runner):
+            pass
     return runner.runs
 
 
@@ -89,9 +94,11 @@ def test_a_compiler_error_drops_only_nearby_switches():
 
 def test_the_switchboard_reports_each_mark_once(tmp_path):
     board = tmp_path / "board"
-    switchboard.create(board, 3, None)
-    board.write_bytes(board.read_bytes()[:-1] + b"\1")
+    switchboard.create(board, 3, [0, 2])
+    created = board.read_bytes()
+    board.write_bytes(created[:-1] + b"\1")
     assert [switchboard.take_affecting(board) for _ in range(2)] == [0b100, 0]
+    assert board.read_bytes() == created == b"\1\0\0\0\1\0"
 
 
 def test_a_survivor_passes_all_affected_tests_cheapest_first(progress):
@@ -100,7 +107,7 @@ def test_a_survivor_passes_all_affected_tests_cheapest_first(progress):
 
 
 def test_the_first_failure_ends_the_trial(progress):
-    assert [LONG] not in try_to_the_end(progress, lambda name, on: name == SLOW and on == 0)
+    assert [LONG] not in try_to_the_end(progress, lambda name, on: name == SLOW and 0 in on)
     assert progress.catcher(0).name == SLOW
 
 
@@ -115,8 +122,33 @@ def test_a_single_failure_catches_nothing(progress):
     assert verdict(progress, 0)[0] == "survived"
 
 
+@pytest.fixture
+def crowded(tmp_path):
+    """Sixteen switches affect ten long tests."""
+    progress = Progress(tmp_path / "journal", [SYSTEM])
+    progress.note_recording(SYSTEM, [Result(f"{LONG}{number}", True, 60, 0xFFFF) for number in range(10)])
+    yield progress
+    progress.close()
+
+
+def test_survivors_share_one_run_of_their_later_tests(crowded):
+    runs = try_to_the_end(crowded, lambda name, on: False, count=16)
+    assert runs == [[f"{LONG}0"]] * 16 + [[f"{LONG}{number}" for number in range(1, 10)]]
+    assert {verdict(crowded, number)[0] for number in range(16)} == {"survived"}
+
+
+@pytest.mark.parametrize("fails, caught", [
+    (lambda on: on & {3, 4, 15}, [3, 4, 15]),
+    (lambda on: on >= {2, 3}, []),
+    (lambda on: True, []),
+], ids=["each", "only-together", "always"])
+def test_a_shared_failure_catches_only_the_switches_that_cause_it_alone(crowded, fails, caught):
+    try_to_the_end(crowded, lambda name, on: name == f"{LONG}7" and fails(on), count=16)
+    assert [verdict(crowded, number)[0] for number in range(16)] == ["caught" if number in caught else "survived" for number in range(16)]
+
+
 def test_a_later_run_goes_on_and_repeats_only_edited_tests(progress, tmp_path):
-    trials.try_next_tests(progress, switch(), FakeRunner(lambda name, on: False))
+    trials.try_alone(progress, switch(), FakeRunner(lambda name, on: False))
     progress.journal.write('{"half a')
     progress.close()
     resumed = Progress(tmp_path / "journal", [UNIT, SYSTEM])

@@ -14,12 +14,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-struct switchboard {
-    int32_t switch_on;  /* -1: none */
-    uint8_t affected[]; /* one byte for each switch */
+struct switch_state {
+    uint8_t is_on;
+    uint8_t is_affecting;
 };
 
-static volatile struct switchboard *board;
+static volatile struct switch_state *board;
 
 static int open_beside_program(void) {
     static const char name[] = "/switchboard";
@@ -45,8 +45,8 @@ __attribute__((constructor)) static void map_switchboard(void) {
 bool mutation_is_on(int number) {
     if (!board) return false;
     /* Writing each time would make the processes compete for the cache line. */
-    if (!board->affected[number]) board->affected[number] = 1;
-    return board->switch_on == number;
+    if (!board[number].is_affecting) board[number].is_affecting = 1;
+    return board[number].is_on;
 }
 
 bool mutation_true(int number, bool value) { return value || mutation_is_on(number); }
