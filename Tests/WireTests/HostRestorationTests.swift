@@ -36,6 +36,8 @@ import Testing
         Row(field: .location, sent: "http://cam:99999/x", seen: "http://cam:99999/x", service: "cam"),
         Row(field: .location, sent: "http://10.0.0.7:80/x", seen: "//shop.example.com:8000/x", service: "", address: "10.0.0.7"),
         Row(field: .location, sent: "http://10.0.0.7/x", seen: "//shop.example.com:8000/x", address: "10.0.0.7"),
+        Row(field: .location, sent: "https://10.0.0.7/x", seen: "https://shop.example.com:8000/x", service: "", address: "10.0.0.7"),
+        Row(field: .location, sent: "http://10.0.0.7/x", seen: "http://shop.example.com:8000/x", isSecure: true, address: "10.0.0.7:443"),
         Row(field: .location, sent: "https://10.0.0.7/sso", seen: "https://10.0.0.7/sso", service: "", address: "10.0.0.7:3000"),
         Row(field: .location, sent: "http://10.0.0.7:81/x", seen: "http://10.0.0.7:81/x", service: "", address: "10.0.0.7"),
         Row(field: .refresh, sent: "0; URL=http://localhost:3000/x", seen: "0; URL=//shop.example.com:8000/x"),
