@@ -120,6 +120,28 @@ extension SimulatedDevice {
         #expect(device.update(to: update) == .done)
     }
 
+    /// Otherwise two processes would write to one file.
+    @Test(arguments: [true, false]) func aProcessThatEndsStopsItsDownload(isReplaced: Bool) throws {
+        let device = SimulatedDevice()
+        device.deliver(device.order(SimulatedUpdate(serial: 1, version: 2), id: "a"))
+        let process = try #require(device.main)
+        #expect(!process.steps.isEmpty)
+        if isReplaced { device.signalUpgrade() } else { device.deliver(.stopping) }
+        #expect(process.steps.isEmpty)
+    }
+
+    @Test func aRevertedProgramIsNotMissedBesideAFailedOne() {
+        let device = SimulatedDevice.withKept()
+        #expect(device.run(.revert(id: "r"), id: "r") == .done)
+        #expect(!reason(device.update(to: SimulatedUpdate(serial: 11, version: 6, .doesNotStart))).isEmpty)
+        device.cutPower()
+        device.wait(seconds: 6)
+        let report = device.main?.machine.report
+        #expect(!device.programs.isEmpty && report?.serial == 10)
+        #expect(report?.state == nil && report?.kept == nil)
+        #expect(device.main?.machine.deadline == .never)
+    }
+
     @Test func serialsAndVersionsOnlyRise() {
         let device = SimulatedDevice.withKept()
         #expect(reason(device.update(to: SimulatedUpdate(serial: 9, version: 6))).contains("serial"))

@@ -5,6 +5,7 @@ import contextlib
 import hashlib
 import os
 import signal
+import time
 
 import pytest
 
@@ -117,6 +118,23 @@ def test_the_key_file_is_the_opt_in_and_keys_rotate(managed, signer, program_hos
     device.wait_state("not running")
 
 
+def test_an_unreadable_record_of_the_kept_update_stops_orders_but_a_damaged_one_does_not(managed, signer, program_host):
+    device = managed()
+    text, kept = program_host.publish(script()), device.state / "update" / "kept"
+    assert_done(device.give(signer.order(text)))
+    kept.unlink()
+    # Even root can't read a folder as a file.
+    kept.mkdir()
+    device.boot()
+    device.wait_state("not running")
+    assert "cannot read the kept update" in device.wait_log("^the kept program does not run$")["reason"]
+    # Without the serial, the device can't tell whether an order is a replay.
+    assert_fails(device.give(signer.order(text)), "cannot read the kept update", refused=True)
+    kept.rmdir()
+    kept.write_bytes(bytes(1 << 20))
+    assert_done(device.give(signer.order(text)))
+
+
 @pytest.mark.parametrize("variable, reason", [("RUNTIME_DIRECTORY", "no runtime folder"), ("WATCHDOG_USEC", "no watchdog")])
 def test_a_device_that_could_not_return_refuses(managed, signer, program_host, variable, reason):
     device = managed(environment={variable: ""})
@@ -154,11 +172,20 @@ def test_a_download_outlasts_interruptions_and_a_spoiled_part(managed, signer, p
     assert [offset // RANGE_BYTES for offset, _ in program_host.requests] == [2, 3, 0, 1, 2, 3]
 
 
+def test_a_download_pauses_when_the_host_drops_its_requests(managed, signer, program_host):
+    device, program_host.drops = managed(), True
+    order = signer.order(program_host.publish(script()))
+    began = time.monotonic()
+    device.give(order, until=lambda _: program_host.requests)
+    assert len(program_host.requests) <= 2 + time.monotonic() - began
+
+
 def test_a_download_uses_the_agents_proxy_and_authorities(managed, signer, certificates, connect_proxy):
     proxy = connect_proxy()
     flags = ["--connect.proxy-url", f"http://127.0.0.1:{proxy.port}", "--connect.tls.root-cas", certificates / "authority.pem"]
     device = managed(flags=flags)
     with contextlib.closing(ProgramHost(certificates)) as host:
+        host.is_chunked = lambda offset: offset == RANGE_BYTES
         assert_done(device.give(signer.order(host.publish(script()))))
         assert proxy.tunnels.count(f"127.0.0.1:{host.server_port}") == 1
 

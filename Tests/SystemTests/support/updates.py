@@ -50,6 +50,9 @@ class RangeHandler(BaseHTTPRequestHandler):
         host = self.server
         first, last = map(int, re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers["Range"]).groups())
         host.requests.append((first, self.headers))
+        if host.drops:
+            self.close_connection = True
+            return
         content = host.files.get(self.path)
         status = host.status(first) or (404 if content is None else 416 if first >= len(content) else 206)
         body = content[first : last + 1] if status == 206 else content if status == 200 else b""
@@ -57,7 +60,11 @@ class RangeHandler(BaseHTTPRequestHandler):
         if status == 206:
             self.send_header("Content-Range", f"bytes {first}-{first + len(body) - 1}/{host.claimed_size or len(content)}")
         self.send_header("Location", "/elsewhere")
-        self.send_header("Content-Length", str(len(body)))
+        if host.is_chunked(first):
+            self.send_header("Transfer-Encoding", "chunked")
+            body = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
+        else:
+            self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
         self.close_connection = host.closes
@@ -67,11 +74,15 @@ class RangeHandler(BaseHTTPRequestHandler):
 
 
 class ProgramHost(ThreadingHTTPServer):
-    """`status` may replace the answer for the range at an offset. With `closes`, it ends each connection without warning."""
+    """`status` may replace the answer for the range at an offset.
+
+    With `closes`, it ends each connection without warning after an answer. With `drops`, it does so before the answer.
+    """
 
     def __init__(self, certificates=None):
         super().__init__(("127.0.0.1", 0), RangeHandler)
         self.files, self.requests, self.closes, self.claimed_size = {}, [], False, None
+        self.is_chunked, self.drops = lambda offset: False, False
         self.status = lambda offset: None
         self.url = f"{'https' if certificates else 'http'}://127.0.0.1:{self.server_port}"
         if certificates:
