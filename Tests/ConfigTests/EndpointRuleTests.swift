@@ -55,6 +55,7 @@ import Testing
     @Test func theLoginMustBeWhole() {
         #expect(problem("endpoints:\n").contains("a value is missing"))
         #expect(problem("login: {host: login.test}").contains("login.providers: is missing"))
+        #expect(problem("endpoints: [{match: a, token: or_user}]").contains("nobody can log in"))
         #expect(problem(Self.login.replacing("https:", with: "http:")).contains("is not an https URL"))
         #expect(problem(Self.login.replacing("at least thirty-two", with: "few")).contains("shorter than 32"))
         #expect(problem("cluster: {join: [a.test]}\nendpoints: [{match: a, timeout: 1s}]").contains("need a cluster key"))

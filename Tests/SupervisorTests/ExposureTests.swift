@@ -63,4 +63,22 @@ import Testing
             known = lists
         }
     }
+
+    @Test func aRuleThatFitsNoMessageClosesItsEndpoints() throws {
+        let network = "2001:db8:1111:2222:3333:4444"
+        let addresses = (1_000..<2_000).map { "&access.allow=\(network):5555:\($0)&access.deny=\(network):6666:\($0)" }.joined()
+        let lines = GuardList.lines(of: [GuardList([try EndpointRule(settingText: "match=a-*" + addresses)], from: .shared)])
+        let longest = lines.map(\.utf8.count).max() ?? 0
+        #expect(longest <= Int(UInt16.max))
+        var reader = GuardList.Reader()
+        let entry = try #require(lines.compactMap { reader.read($0) }.first?.first?.entries.first)
+        #expect(entry.match == "a-*" && entry.access == EndpointRule.closed.access)
+    }
+
+    @Test(arguments: ["option without_tenant", "affinity cookie", "timeout 1s", "or-user", "guard match=a&token=required", "except a"])
+    func aWorkerSkipsALineThatBelongsToNoList(line: String) {
+        var reader = GuardList.Reader()
+        let read = ["begin", line, "end"].compactMap { reader.read($0) }
+        #expect(read == [[]])
+    }
 }

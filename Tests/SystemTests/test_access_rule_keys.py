@@ -97,6 +97,10 @@ def test_a_command_reports_the_result_with_all_other_guards(vendor):
 
 def test_a_server_without_a_login_refuses_token_or_user(team):
     node = team.add()
-    for fields in {"token_or_user": True}, {"allow_group": ["staff"]}:
+    logins = {"allow_group": ["staff"]}, {"allow_email": ["ada@example.com"]}, {"allow_domain": ["example.com"]}
+    for fields in {"token_or_user": True}, *logins:
         answer = node.ask(command="api", method="POST", target="/api/v1/rules", body={"match": "web", **fields})
         assert (answer["status"], answer["body"]["field"]) == (409, *fields) and "login.providers" in answer["body"]["error"]
+    # A provider alone demands no login, so the rule would guard less than its author thinks.
+    answer = node.ask(command="api", method="POST", target="/api/v1/rules", body={"match": "web", "timeout": "1m", "provider": "work"})
+    assert (answer["status"], answer["body"].get("field")) == (400, "provider") and "needs allow_email" in answer["body"]["error"]

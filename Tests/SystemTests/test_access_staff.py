@@ -260,6 +260,32 @@ def test_files_take_or_user_and_a_login_with_a_required_token_demands_both(vendo
     vendor.expect(200, both, [*session, *backend])
 
 
+def test_a_login_does_not_open_a_port_that_a_mistake_has_closed(new_vendor):
+    vendor, host = new_vendor.start(1), "wiki.localhost"
+    vendor.user("ada", reach=["wiki"], email=ADA)
+    vendor.succeeds("rules", "add", "wiki", "--token-or-user")
+    vendor.expect(302, host, PAGE)
+    _, session = log_in(vendor, host=host)
+    # The visitor is admitted, and finds no agent.
+    vendor.expect(502, host, session)
+    vendor.first.stop()
+    vendor.first.flags += ["--proxy.auth.audience", ""]
+    vendor.first.start()
+    vendor.first.server.expected_errors += ['"request"', "proxy.auth.audience"]
+    vendor.expect(401, host, session)
+    vendor.expect(401, host, PAGE)
+
+
+def test_the_log_misses_a_users_address_though_the_login_asks_only_for_a_group(new_vendor):
+    vendor = new_vendor.start(1)
+    vendor.customer("acme")
+    vendor.user("ada", reach=["acme/*"], email=ADA)
+    vendor.succeeds("rules", "add", "acme/web", "--token-or-user", "--allow-group", "staff")
+    vendor.expect(302, WEB, PAGE)
+    assert log_in(vendor, groups=["staff"], email_verified=None)[0] == DENIED
+    assert "set trust_email" in vendor.first.server.wait_log("^a login lacks a claim")["err"]
+
+
 def test_each_request_asks_whether_the_session_is_still_a_users(vendor):
     vendor.customer("acme")
     vendor.serve("acme", "web")

@@ -232,7 +232,9 @@ def test_a_device_gets_no_token_while_its_fleet_has_no_record(full_cluster, prog
 
     # The operator's check gets this token, and echoes it.
     check = {"endpoint_id": gate, "path": "/", "copy_headers": ["Authorization"]}
-    done = site.home.apply({"endpoints": [{"match": device, "forward_auth": check}]})
+    # Only a rule that sets Authorization itself lets a token through.
+    other_header = {"set": {"X-Stage": "test"}}
+    done = site.home.apply({"endpoints": [{"match": device, "forward_auth": check, "request_headers": other_header}]})
     assert done.returncode == 0, done.stderr
     for node in site.cluster.nodes:
         questions.clear()

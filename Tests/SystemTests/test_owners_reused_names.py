@@ -26,6 +26,10 @@ def closed(node):
     return str(node.status("problems")).count("gets no visitors")
 
 
+def explains_closure(node, endpoint):
+    return "what another owner of its name had" in piko("explain", endpoint, *node.control).stdout
+
+
 def reload(node, file, settings):
     if settings is None:
         file.unlink()
@@ -51,6 +55,7 @@ def test_a_new_user_gets_no_value_from_another_nodes_file(joined, program, demo,
     program("agent", "http", "ada-web", demo[0], *first.agent_flags(token)).wait_log("^connected")
     assert first.get("ada-web").status == 403
     wait_until(lambda: closed(first), DEADLINE)
+    assert explains_closure(first, "ada-web")
     for settings in {}, header_for("ada-*"):
         reload(first, cluster.config, settings)
         first.wait_status("ada-web")
@@ -72,6 +77,7 @@ def test_a_stopped_node_knows_for_which_tenant_its_value_was_written(joined, is_
     cluster.config.write_text(json.dumps(header_for("acme/*")))
     first.start(*cluster.first_words)
     assert ("former" in succeeds("rules", "list", *first.control)) == is_inherited
+    assert explains_closure(first, "acme/web") == is_inherited
 
 
 def test_a_node_that_was_away_accepts_a_value_that_was_applied_again(joined, program, demo):
