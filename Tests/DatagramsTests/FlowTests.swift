@@ -167,3 +167,28 @@ private final class Tunnel: DatagramDelegate, DatagramPortOwner {
         peer.close()
     }
 }
+
+@Suite struct StalledStreamTests {
+    /// A path may lose one direction only. The peer is still heard then, but it acknowledges nothing new.
+    @Test(arguments: [(false, 2...5), (true, 10...20)])
+    func aStreamWhoseDatagramsNeverArriveIsStalled(isPeerHeard: Bool, patience: ClosedRange<Int>) throws {
+        let loop = try Loop(backend: .auto)
+        let context = DatagramContext(loop, counters: Counters(), flowsMax: 1)
+        let (near, far) = LocalChannel.pair(loop)
+        let stream = FrameStream(context, near, started: context.now) { _ in }
+        let peer = FrameStream(context, far, started: context.now) { _ in }
+        stream.start(early: Span(), expecting: .greeting) { _, _ in }
+        peer.say(.greeting)
+        try #require(loop.turn { stream.wasGreeted })
+        let datagram = Frame.header(.datagram, 1, length: 0)
+        stream.send(datagram.span)
+        let sentAt = context.now
+        while context.now - sentAt < 30 * second, !loop.skip(upTo: .milliseconds(500), until: { stream.isStalled }) {
+            if isPeerHeard { peer.say(.acknowledge, 0) }
+        }
+        let seconds = Int((context.now - sentAt) / second)
+        #expect(stream.isOpen && patience.contains(seconds))
+        stream.abort()
+        peer.abort()
+    }
+}

@@ -134,6 +134,15 @@ private final class Sender: ChannelDelegate {
         #expect(server.loop.turn { server.user.wasToldToOpen })
     }
 
+    @Test func aSessionIsFullWhileItMoves() throws {
+        let server = try MovingServer(.epoll)
+        #expect(!server.session.isFull)
+        server.move()
+        #expect(server.session.isFull && server.session.open() == nil)
+        #expect(server.loop.turn { server.moves == 1 })
+        #expect(!server.session.isFull)
+    }
+
     /// Streams of all lengths that echo, while the session moves again and again.
     @Test(arguments: [BackendChoice.epoll, .auto], 1...3) func nothingIsLost(_ backend: BackendChoice, _ seed: Int) throws {
         var random = SeededGenerator(seed: UInt64(seed))
