@@ -164,7 +164,8 @@ def test_forward_auth(clusters, tunnel):
     rule = {"endpoint_id": "checker", "path": "/check?a=b", "copy_headers": ["Remote-User", "Remote-Groups"]}
     nodes = clusters.start(2, workers=2, arguments=CLUSTER_KEY, config=rules(
         {"match": "app", "forward_auth": rule}, {"match": "orphan", "forward_auth": {**rule, "endpoint_id": "nobody"}},
-        {"match": "*", "access": {"deny": ["0.0.0.0/0"]}}, proxy={"public_url": "https://*.piko.test"}))
+        # This rule covers the checker. The questions must skip it, or each would cause another question.
+        {"match": "*", "access": {"deny": ["0.0.0.0/0"]}, "forward_auth": rule}, proxy={"public_url": "https://*.piko.test"}))
     answers = {"good": http1.response(202, headers=[("Remote-User", "ada"), ("X-Other", "1"), ("Set-Cookie", "new=1")]),
                "broken": http1.response(500),
                None: http1.response(302, headers=[("Location", "https://auth.test/"), ("Set-Cookie", "a=b"), ("Content-Type", "a/b")], body=b"go")}

@@ -1,8 +1,11 @@
 """With a domain, tenants from settings leave users' TLS alone, and get pass-through only if the operator says so."""
 # ruff: noqa: F811
 
+import json
+
 from peer.hello import client_hello
 from peer.http1 import Connection
+from support.domain import succeeds
 from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
 from support.services import demo  # noqa: F401
 from support.tcp_ports import echoes
@@ -44,6 +47,9 @@ def test_the_first_tenants(joined, program, demo):
 
         works(node.apply({"proxy": {"tls": {"passthrough": True}}}))
         assert passed_through(node) == ["ada", "db.acme", "db.beta"]
+        explained = json.loads(succeeds("explain", f"https://db.beta.{DOMAIN}", "--json", *node.control))
+        assert (explained["endpoint"], explained["way"]) == ("beta/db", "name")
+        assert "TLS is passed through to the service." in explained["notes"]
         with Connection(node.address, DEADLINE) as stranger:
             assert reaches_the_service(stranger, "db.acme")
             works(node.apply({"proxy": {"tls": {"passthrough": None}}}))
