@@ -1,5 +1,7 @@
 """An agent that doesn't answer any more, though its machine keeps the connections: its requests go to another one."""
 
+import asyncio
+import json
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -8,8 +10,10 @@ import pytest
 
 from agent_life import agent_file, listeners  # noqa: F401
 from peer import agent as agents
-from peer.http1 import request, wait_until
-from programs import SLOW
+from peer import direct
+from peer.http1 import Connection, readable, request, wait_until
+from programs import SLOW, metric
+from support.ports import free_port
 
 
 @pytest.fixture
@@ -63,3 +67,37 @@ def test_requests_go_to_another_node(clusters, real_agent, service, endpoint, ho
     finally:
         near.send_signal(signal.SIGCONT)
     wait_until(lambda: request(nodes[0].proxy, host=host).body == b"n1", 20 * SLOW, "the near agent again")
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+def test_a_tcp_client_that_waits_for_a_lost_agent_goes_to_another(new_node, peers, transport):
+    """The lost agent's data connection stays open, and never says whether it reached the service."""
+    address = ("127.0.0.1", free_port())
+    node = new_node(workers=1, config=json.dumps({"proxy": {"ports": [{"bind_addr": "%s:%d" % address, "endpoint_id": "db"}]}}))
+    calls = [("x-piko-calls", "1"), ("User-Agent", "piko/0.12.0")]
+    lost = peers.call(agents.Agent.connect(node.upstream, "db", headers=[*calls, ("x-piko-transport", "direct/1, unreached/1")]))
+    _, data, _ = peers.call(direct.open_data(node.upstream, "db", lost.answer["x-piko-credential"]))
+    other = peers.call(agents.Agent.connect(node.upstream, "db", agents.echo, headers=calls))
+    wait_until(lambda: metric(node, "piko_direct_connections") == 1, 20 * SLOW, "the data connection")
+
+    def waiting_client():
+        client = Connection(address, 10 * SLOW)
+        client.send(b"hi")
+        wait_until(lambda: metric(node, "piko_direct_streams_total") or readable([client.socket], 0), 10 * SLOW, "an agent's turn")
+        return client if metric(node, "piko_direct_streams_total") else client.close()
+
+    async def report_loss():
+        call = await other.session.open()
+        loss = {"session": lost.answer["x-piko-session-number"], "nodes": [lost.answer["x-piko-node-mark"]], "moved": True}
+        await call.write(json.dumps({"call": "lost", **loss}).encode() + b"\n")
+
+    async def close():
+        data.close()
+        await asyncio.gather(lost.abort(), other.close())
+
+    try:
+        with wait_until(waiting_client, 20 * SLOW, "a client on the data connection") as client:
+            peers.call(report_loss())
+            assert client.read_exactly(2) == b"hi"
+    finally:
+        peers.call(close())

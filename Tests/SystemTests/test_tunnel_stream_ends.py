@@ -222,6 +222,21 @@ def test_a_stopping_agent_delivers_the_rest_of_a_finished_stream(tcp):
     assert agent.wait() == 0
 
 
+@pytest.mark.parametrize("transport", ["mux"])
+def test_a_reader_that_takes_nothing_keeps_no_agent_beyond_its_grace_period(new_node, real_agent, real_forward, endpoint, origin):
+    node = new_node(workers=1, arguments=["--grace-period", "1s"])
+    agent = real_agent(node.upstream, "tcp", endpoint, origin.port, "--connect.transport", "mux", "--grace-period", "1s")
+    visitor, served = origin.visit(real_forward(node.proxy, endpoint).address)
+    served.shutdown(socket.SHUT_WR)
+    transfer = Transfer(visitor, served)
+    transfer.finish()
+    transfer.read_all_but(450_000)
+    began = time.monotonic()
+    agent.send_signal(signal.SIGTERM)
+    assert agent.wait() == 0
+    assert time.monotonic() - began < 10 * SLOW
+
+
 def test_a_download_that_ends_with_its_connection(new_node, real_agent, endpoint, host, origin):
     node = new_node(workers=1)
     real_agent(node.upstream, "http", endpoint, origin.port)

@@ -13,6 +13,7 @@ from peer import agent as agents
 from peer.http1 import request, wait_until
 from programs import SLOW, metric
 from support.admin import usage
+from support.fast_clock import HOUR, clock  # noqa: F401
 from support.fleets import CLUSTER_KEY
 from support.poor_link import Download, Talk, device  # noqa: F401
 from support.reload import changed
@@ -74,6 +75,25 @@ def test_a_renewed_token_covers_the_retired_tunnel(clusters, peers, real_agent, 
         replace(path, token(sub="pump", jti="one"))
         replace(revoked, '[{"jti": "one"}]')
     assert is_cut(ssh, 30 * SLOW)
+
+
+@pytest.mark.parametrize("backend", ["epoll"])
+@in_session
+def test_a_new_keys_token_covers_the_retired_tunnel_even_if_it_ends_sooner(clock, new_node, real_agent, real_forward, service, tmp_path):
+    key, path, new_key = tmp_path / "key", tmp_path / "token", SECRET[::-1]
+    key.write_text(SECRET)
+    path.write_text(token(seconds=2 * HOUR, sub="pump"))
+    node = new_node(workers=1, arguments=["--upstream.auth.hmac-secret-key-file", key])
+    agent = real_agent(node.upstream, "tcp", "ssh", service(agents.echo).port, "--connect.token-file", path, "--grace-period", "1s")
+    ssh = Talk(real_forward(node.proxy, "ssh").address)
+    assert ssh.lives(20 * SLOW)
+    replace(path, token(new_key, seconds=HOUR, sub="pump"))
+    replace(key, new_key)
+    wait_until(lambda: len(agent.logged("^connected$")) == 2, 20 * SLOW, "the agent's return")
+    # A tunnel that stays with a removed key is closed after 30 s.
+    clock.run(40, step=1)
+    assert ssh.lives(20 * SLOW)
+    ssh.socket.close()
 
 
 @in_session
