@@ -47,4 +47,11 @@ import Testing
         let forward = try load(ForwardConfig.self, "forward 3000 e")
         #expect(try load(ForwardConfig.self, "forward start", YAML.write(forward.yaml)) == forward)
     }
+
+    /// A missing key, true and false mean three different things.
+    @Test(arguments: ["{}", "{drop_shared_cookies: true}", "{drop_shared_cookies: false}"])
+    func theChoiceOfSharedCookiesComesBack(proxy: String) throws {
+        let server = try load(ServerConfig.self, "server", "proxy: \(proxy)")
+        #expect(try load(ServerConfig.self, "server", YAML.write(server.yaml)) == server)
+    }
 }

@@ -259,6 +259,13 @@ import Testing
                 $0.target = .listener(.nowhere)
                 $0.areUnhealthy = true
             }, wanted: .refuse(.unreached)),
+        Row(name: "no listener is left", facts: facts { $0.target = .listener(.nowhere) }, wanted: .refuse(.noAgent)),
+        Row(
+            name: "the last listener has just left",
+            facts: facts {
+                $0.target = .listener(.nowhere)
+                $0.lostAt = start
+            }, wanted: .waitForAgent(lostAt: start, until: start + .seconds(2))),
         Row(name: "relayed, and served here", relaying: .once, facts: facts { $0.tunnels = 1 }, wanted: .serveHere),
         Row(name: "relayed, without an agent", relaying: .once, facts: facts(), wanted: .refuse(.backToSibling)),
         Row(
