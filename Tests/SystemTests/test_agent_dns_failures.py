@@ -99,7 +99,8 @@ def test_the_known_address_serves_while_the_resolver_fails_or_is_silent(names, n
     real_agent(node.upstream, "http", "web", f"service.test:{demo[0]}", *brief, before_exec=names.use)
 
     def has_asked():
-        assert request(node.proxy, host="web.test", timeout=DEADLINE).status == 200
+        # A connection that has carried a body is not kept, so each request needs the address.
+        assert request(node.proxy, "POST", host="web.test", body=b"x", timeout=DEADLINE).status == 200
         return names.answer in names.given
 
     for answer in (FOUND, FAILURE, SILENCE):

@@ -1,6 +1,7 @@
 """A service that gets more than 1,000 bodies at once is busy. The agent probes it, and spares its own ports."""
 
 import socket
+import struct
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -121,7 +122,16 @@ def drop(handler):
     handler.close_connection = True
 
 
-@pytest.mark.parametrize("meet_probe", [None, hang, drop, lambda handler: handler.send_error(501)], ids=["unread", "hang", "drop", "refusal"])
+def reset(handler):
+    """Both answers are right, but a reset says that the service has left bytes unread."""
+    handler.read_body()
+    handler.answer(200)
+    if handler.close_connection:
+        handler.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+
+@pytest.mark.parametrize("meet_probe", [None, hang, drop, reset, lambda handler: handler.send_error(501)],
+                         ids=["unread", "hang", "drop", "reset", "refusal"])
 def test_a_failed_probe_costs_no_request_at_a_service_without_a_spare_socket(share, meet_probe):
     with Web(sockets=VISITORS) as web:
         web.meet_probe = meet_probe
@@ -131,7 +141,7 @@ def test_a_failed_probe_costs_no_request_at_a_service_without_a_spare_socket(sha
         wait_until(lambda: not web.open, DEADLINE, "the end of the agent's first dial")
         flood(shared, lambda: web.probes and not web.pause and web.seen[-1].connection > web.probes[0].connection + 100)
         assert (shared.counter("probes_failed"), shared.counter("probes_passed"), web.turned_away) == (1, 0, 0)
-        assert len({seen.connection for seen in web.seen}) == len(web.seen)
+        assert len({seen.connection for seen in web.seen}) == len(web.seen) - len(web.probes[1:])
 
 
 @pytest.mark.parametrize("announces_close", [True, False])

@@ -10,8 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from peer.http1 import wait_until
+from peer.secure import connect_flags
 from programs import SLOW
 from support.body_service import DEADLINE, Share, Web, share  # noqa: F401
+from support.ports import free_port
 
 FILES = 24
 
@@ -40,6 +42,23 @@ def test_a_page_loads_whole_from_eight_sockets(share, scheme, habit, limit):
         assert [file.result().status for file in files] == [200] * FILES
         assert len(web.seen) == FILES
         assert shared.counter("slot_waits") == web.turned_away >= FILES - 8
+
+
+def test_a_full_service_is_not_called_unreachable(node, program, endpoint, host):
+    """With TLS, a connection that is turned away looks like a failed dial."""
+    with Web("https") as web, ThreadPoolExecutor() as pool:
+        shared = Share(node.proxy, host, free_port())
+        flags = ["--log.format=plain", "--server.enabled", "--server.bind-addr", f"127.0.0.1:{shared.metrics_port}"]
+        agent = program("agent", "http", endpoint, *web.words, *connect_flags(node.upstream), *flags)
+        wait_until(lambda: shared.send("GET").status == 200, DEADLINE, agent.tail)
+        held = hold(pool, web, shared)
+        web.sockets = 1
+        waiting = pool.submit(shared.send, "GET")
+        wait_until(lambda: shared.counter("slot_waits"), DEADLINE, "the wait")
+        web.sockets = FILES
+        web.gate.set()
+        assert (held.result().status, waiting.result().status) == (200, 200)
+        assert agent.stop() == 0 and "Cannot reach" not in agent.log
 
 
 def test_a_post_that_was_turned_away_is_not_repeated(share):

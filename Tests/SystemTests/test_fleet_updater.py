@@ -167,9 +167,12 @@ def test_a_download_outlasts_interruptions_and_a_spoiled_part(managed, signer, p
     assert part.read_bytes() == content[: 2 * RANGE_BYTES]
     # A power cut can leave the size without the bytes.
     part.write_bytes(bytes(2 * RANGE_BYTES))
-    program_host.requests, program_host.status = [], lambda _: None
+    times = []
+    program_host.requests, program_host.status = [], lambda _: times.append(time.monotonic())
     assert_done(device.give(order | {"id": "repeat"}))
     assert [offset // RANGE_BYTES for offset, _ in program_host.requests] == [2, 3, 0, 1, 2, 3]
+    # A close between two ranges is no interruption, so it costs no pause of three seconds.
+    assert min(later - earlier for earlier, later in zip(times[-4:], times[-3:])) < 2.9
 
 
 def test_a_download_pauses_when_the_host_drops_its_requests(managed, signer, program_host):
