@@ -100,19 +100,22 @@ def test_what_passes_is_changed_once_through_siblings_and_nodes(clusters, tunnel
         with Connection(node.proxy, timeout=30 * SLOW) as client:
             client.send(b"POST / HTTP/1.1\r\nHost: web.a\r\nTransfer-Encoding: chunked\r\n\r\n" + http1.chunk(b"123456") * 2 + b"0\r\n\r\n")
             assert verdict(client.read_response()) == (413, "body_limit")
+        with Connection(node.proxy, timeout=30 * SLOW) as client:
+            client.send(b"POST / HTTP/1.1\r\nHost: web.a\r\nTransfer-Encoding: chunked\r\n\r\n" + http1.chunk(b"12345") * 2 + b"0\r\n\r\n")
+            assert (client.read_response().status, recorder.requests[-1].body) == (200, b"1234512345")
         assert ask(node, "db", "GET", "/_piko/v1/tcp/db", RAW).status == 101
         assert verdict(ask(node, "slow")) == (504, "service_timeout")
         assert verdict(ask(node, "rare")) == OK
         assert verdict(ask(node, "rare", "GET", "/_piko/v1/tcp/rare", RAW)) == (403, "wrong_kind")
         wait_until(lambda node=node: verdict(ask(node, "rare")) == (429, "request_limit"), 20 * SLOW)
-    assert len(recorder.requests) == 8
+    assert len(recorder.requests) == 10
     assert all(is_served(port) for _ in range(4)) and not is_served(port, source="127.0.0.2")
 
     for other in ([], [{"match": "web", "access": {"allow": ["0.0.0.0/0"]}}]):
         configure(second, rules(*other))
         changed(second, "reload")
         assert verdict(ask(second, "web")) == UNPROVEN
-    assert len(recorder.requests) == 8
+    assert len(recorder.requests) == 10
 
 
 def test_a_nodes_proof_cannot_be_changed_or_left_out(clusters, tunnel, service, provider):  # noqa: F811

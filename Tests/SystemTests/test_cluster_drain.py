@@ -8,7 +8,7 @@ import socket
 
 import pytest
 
-from clusters import get, status
+from clusters import endpoints, get, status
 from peer import agent as agents
 from peer import http1
 from peer.http1 import Connection, request, wait_until
@@ -102,6 +102,24 @@ def test_a_stream_keeps_only_its_own_agent_at_a_stopping_node(clusters, spinning
         assert holder.wait() == 0
         busy.wait_sessions(2)
         load.more(20)
+
+
+def test_a_post_from_another_node_learns_that_the_grace_period_cut_it(clusters, tunnel):
+    """No node may repeat it, and its service is not to blame."""
+    async def never(_):
+        await asyncio.Event().wait()
+
+    service = agents.Recorder(never)
+    holder, other = clusters.start(2, arguments=[*FLAGS, "--grace-period", "1s"], workers=1)
+    tunnel(holder, service, name="web", judged=False)
+    wait_until(lambda: "web" in (endpoints(other, holder.id) or ()), DEADLINE, "the route")
+    with Connection(other.proxy, timeout=DEADLINE) as client:
+        client.send(f"POST / HTTP/1.1\r\nHost: {WEB}\r\nContent-Length: 0\r\n\r\n")
+        wait_until(lambda: service.requests, DEADLINE, "the request")
+        holder.send_signal(signal.SIGTERM)
+        answer = client.read_response()
+    assert (answer.status, answer.get("x-piko-cause")) == (503, "draining")
+    assert holder.wait() == 0
 
 
 @pytest.mark.soak

@@ -129,6 +129,22 @@ def test_services_that_drop_every_request_are_skipped(new_node, shop, affinity):
     assert node.wait_log("an agent does not reach its service")
 
 
+def test_a_client_whose_agent_has_left_avoids_a_service_that_drops_every_request(new_node, shop):
+    node = new_node(workers=1, arguments=COOKIES)
+    shop.add(node, 1)
+    cookie = cookie_of(shop.ask(node))
+    shop.add(node, 2)
+    assert shop.agents[0].stop() == 0
+    shop.dead.add(1)
+
+    def is_spared():
+        shop.dropped.clear()
+        assert [shop.ask(node, cookie).body for _ in range(6)] == [b"2"] * 6
+        return not shop.dropped
+
+    wait_until(is_spared, 20 * SLOW, "requests that avoid the failing service")
+
+
 @pytest.mark.parametrize("security", ["tls"])
 @pytest.mark.parametrize("transport", ["mux"])
 def test_relayed_requests_that_queue_up_keep_their_agents(new_node, shop):
