@@ -85,6 +85,7 @@ def test_a_rule_names_the_tenants_that_it_closes_and_can_leave_them_out(world):
 
     told(world, "rules", "add", "ada-w*", "--require-token")
     wait_until(lambda: not served(), PATIENCE)
+    assert ["no tokens for clients" in told(world, "explain", name) for name in ("ada-web", "acme/ada-web")] == [False, True]
     refused = piko("rules", "add", "ada-w*", "--require-token", "--without-tenant", *world.node.control)
     assert refused.returncode == 1 and "piko rules set" in refused.stderr and not served()
     assert "Now public:\n  tenant acme" in told(world, "rules", "set", "ada-w*", "--require-token", "--without-tenant")

@@ -113,6 +113,8 @@ def test_the_log_names_the_setting_for_a_missing_claim(new_node, tunnel, provide
         provider.claims = {**ADA, **claims}
         found, reason = attempt(provider, node, "lacks a claim", f"https://app{number}.piko.test/")
         assert found == DENIED and expected in reason
+    visitors = {line["endpoint-id"]: line.get("visitor") for line in node.logged("lacks a claim")}
+    assert (visitors["app1"], visitors["app4"]) == (ADA["sub"], ADA["email"])
 
 
 def test_state_stays_short_and_long_targets_come_back(site, provider):

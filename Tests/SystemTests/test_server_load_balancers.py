@@ -113,7 +113,7 @@ def test_tcp_agent(node, balancer, service, real_agent, real_forward, endpoint, 
     elif kind == "http":
         assert "HTTP proxy" in agent.wait_log("^connected$", transport="mux")["reason"]
     else:
-        assert "half-closed" in agent.wait_log("using the mux transport")["reason"]
+        assert "half-closed" in agent.wait_log("^using the mux transport for TCP$")["reason"]
     assert all(half_closes(forward.address) for _ in range(5))
     assert (front.count("piko-direct/1") > 0, front.count("piko-probe/1")) == (kind == "clear", kind != "http")
     assert not agent.logged(level="warn")

@@ -77,9 +77,11 @@ def test_an_agent_follows_the_order_of_another_node(setup, share, clusters):
     wait_all_active([first, second])
     setup.ca.invalid["shop.customer.test"] = Refusal("caa", "forbidden")
     agents = [share(node, "shop", "--host", "shop.customer.test") for node in (first, second)]
+    unattended = share(second, "shop", "--host", "shop.customer.test", "--log.format=json")
     for agent in agents:
         shows(agent, "Status: waiting for a certificate")
     setup.ca.validates.set()
+    assert "a CAA record" in unattended.wait_log("^no certificate$", addr="shop.customer.test")["err"]
     for agent in agents:
         shows(agent, "No certificate for shop.customer.test: a CAA record")
     setup.ca.invalid.clear()

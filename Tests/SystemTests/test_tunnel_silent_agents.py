@@ -101,3 +101,28 @@ def test_a_tcp_client_that_waits_for_a_lost_agent_goes_to_another(new_node, peer
             assert client.read_exactly(2) == b"hi"
     finally:
         peers.call(close())
+
+
+@pytest.mark.parametrize("transport", ["mux"])
+def test_the_streams_of_a_lost_session_are_cut_and_counted(new_node, peers, transport):
+    address = ("127.0.0.1", free_port())
+    node = new_node(workers=1, config=json.dumps({"proxy": {"ports": [{"bind_addr": "%s:%d" % address, "endpoint_id": "db"}]}}))
+    calls = [("x-piko-calls", "1"), ("User-Agent", "piko/0.12.0")]
+
+    async def report_loss():
+        call = await other.session.open()
+        loss = {"session": lost.answer["x-piko-session-number"], "nodes": [lost.answer["x-piko-node-mark"]], "moved": True}
+        await call.write(json.dumps({"call": "lost", **loss}).encode() + b"\n")
+
+    lost = peers.call(agents.Agent.connect(node.upstream, "db", agents.echo, headers=calls))
+    with Connection(address, 20 * SLOW) as client:
+        client.send(b"hi")
+        assert client.read_exactly(2) == b"hi"
+        other = peers.call(agents.Agent.connect(node.upstream, "db", agents.echo, headers=calls))
+        try:
+            peers.call(report_loss())
+            assert readable([client.socket], 20 * SLOW)
+            wait_until(lambda: metric(node, "piko_streams_cut_for_agent_total") == 1, 10 * SLOW, "the count")
+        finally:
+            peers.call(lost.abort())
+            peers.call(other.close())
