@@ -7,7 +7,9 @@ import json
 from peer.http1 import wait_until
 from support.domain import DEADLINE
 from support.logins import OK, verdict
+from support.ports import free_port
 from support.staff import WEB, new_vendor, vendor  # noqa: F401
+from support.tcp_ports import entry, ports
 from support.users import team  # noqa: F401
 
 MODEL = "model.acme.localhost"
@@ -93,6 +95,25 @@ def test_a_command_reports_the_result_with_all_other_guards(vendor):
     done = vendor.run("rules", "add", "acme/web", "--token-or-user")
     assert json.loads(done.stdout)["result"].endswith("and a token or a user's login.")
     assert "--token-or-user" not in done.stderr
+
+    # A name without a tenant also covers the tenants' endpoints, and a connected one is the better example.
+    vendor.serve("acme", "web")
+
+    def result(pattern):
+        return vendor.call("POST", "rules/dry-run", {"match": pattern, "timeout": "1m"}).get("result") or ""
+
+    wait_until(lambda: result("web").startswith("acme/web: A visitor needs a login"), DEADLINE, lambda: result("web"))
+    assert result("nobody-*") == ""
+
+
+def test_the_result_for_an_offline_endpoint_counts_its_tcp_port(team, tmp_path):
+    """A rate closes the port only for an HTTP endpoint, and nobody knows yet what the agent will serve."""
+    file = tmp_path / "server.yaml"
+    file.write_text(ports(entry(free_port(), endpoint_id="db")))
+    node = team.add("--config.path", file, "--proxy.public-http=false")
+    for name, expected in ("db", "Anyone has access"), ("web", "A visitor needs a token"):
+        answer = node.ask(command="api", method="POST", target="/api/v1/rules", body={"match": name, "max_request_rate": 5})
+        assert answer["body"]["result"].startswith(f"{name}: {expected}"), answer
 
 
 def test_a_server_without_a_login_refuses_token_or_user(team):
