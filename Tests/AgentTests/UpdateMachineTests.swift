@@ -70,6 +70,24 @@ extension SimulatedDevice {
         #expect(device.main?.machine.report?.fallbacks == 1)
     }
 
+    @Test(arguments: [true, false]) func theKeptProgramReturnsWithItsKeyFile(crashes: Bool) {
+        let device = SimulatedDevice.withKept()
+        device.hasKeyFile = false
+        if crashes { device.restart() } else { device.cutPower() }
+        device.wait(seconds: 6)
+        #expect(device.main?.machine.report?.state == .notRunning)
+        device.hasKeyFile = true
+        device.wait(seconds: 612)
+        #expect(device.runningSerial == 10)
+    }
+
+    @Test func aProgramThatNeverStartedIsNoFallBack() {
+        let device = SimulatedDevice()
+        #expect(!reason(device.update(to: SimulatedUpdate(serial: 1, version: 2, .doesNotStart))).isEmpty)
+        device.signalUpgrade()
+        #expect(device.isReachable && device.main?.machine.report == nil)
+    }
+
     @Test func theProgramsAlternateWithoutANetwork() {
         let device = SimulatedDevice.withKept()
         device.hasNetwork = false
@@ -139,6 +157,15 @@ extension SimulatedDevice {
         let report = device.main?.machine.report
         #expect(!device.programs.isEmpty && report?.serial == 10)
         #expect(report?.state == nil && report?.kept == nil)
+        #expect(device.main?.machine.deadline == .never)
+    }
+
+    @Test func aRevertedProgramIsNotMissedWithoutTheKeyFile() {
+        let device = SimulatedDevice.withKept()
+        #expect(device.run(.revert(id: "r"), id: "r") == .done)
+        device.hasKeyFile = false
+        device.cutPower()
+        #expect(device.main?.machine.report == nil)
         #expect(device.main?.machine.deadline == .never)
     }
 

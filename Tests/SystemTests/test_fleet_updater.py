@@ -85,6 +85,8 @@ def test_bad_orders_and_programs_change_nothing(managed, signer, program_host):
         (script("printf 'started 0.1.0' >&3; sleep 1"), "has version 0.1.0, which is older than the installed"),
     ]:
         assert_fails(device.give(signer.order(program_host.publish(content))), reason)
+    # The status is enough, so the device waits for no error page.
+    program_host.unsent_bytes = 1_000
     for status, reason in [(404, "status 404"), (302, "follows no redirect"), (200, "ranges")]:
         program_host.status = lambda _, status=status: status
         assert_fails(device.give(signer.order(good)), reason)
@@ -92,6 +94,7 @@ def test_bad_orders_and_programs_change_nothing(managed, signer, program_host):
     assert_fails(device.give(signer.order(good)), "larger than 64 MiB")
     program_host.files, program_host.claimed_size = dict.fromkeys(program_host.files, script()), None
     assert_fails(device.give(signer.order(good)), "another digest")
+    wait_until(lambda: not program_host.open, 20 * SLOW, "the end of the downloads' connections")
     assert device.stored == []
     assert device.main_pid == device.program.pid
     device.wait_state(None)
@@ -175,12 +178,15 @@ def test_a_download_outlasts_interruptions_and_a_spoiled_part(managed, signer, p
     assert min(later - earlier for earlier, later in zip(times[-4:], times[-3:])) < 2.9
 
 
-def test_a_download_pauses_when_the_host_drops_its_requests(managed, signer, program_host):
-    device, program_host.drops = managed(), True
+def test_a_download_pauses_and_gives_up_when_the_host_drops_its_requests(managed, signer, program_host):
+    device, program_host.drops = managed(skips_time=True), True
     order = signer.order(program_host.publish(script()))
     began = time.monotonic()
     device.give(order, until=lambda _: program_host.requests)
     assert len(program_host.requests) <= 2 + time.monotonic() - began
+    # A host that has sent nothing gets half a minute.
+    device.clock.skip(31)
+    assert_fails(device.give(order), "cannot download")
 
 
 def test_a_download_uses_the_agents_proxy_and_authorities(managed, signer, certificates, connect_proxy):
@@ -234,8 +240,11 @@ def test_the_old_process_ends_a_program_that_never_connects(managed, signer, pro
 def test_after_a_crash_and_without_a_tunnel_the_programs_take_turns(fleet, managed, signer, program_host):
     device = managed(skips_time=True)
     assert_done(device.give(signer.order(program_host.publish(script()))))
+    device.wait_gone(device.program.pid)
     device.restart()
     assert device.wait_state("not running")["fallbacks"] == 1
+    # The crash came after the trial, so the order has not failed.
+    assert (device.facts.get("order") or {}).get("state") != "failed"
     fleet.nodes[0].stop()
     device.wait_log("disconnected|reconnect|cannot connect|failed")
     device.clock.skip(601)

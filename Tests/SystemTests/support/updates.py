@@ -64,7 +64,7 @@ class RangeHandler(BaseHTTPRequestHandler):
             self.send_header("Transfer-Encoding", "chunked")
             body = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
         else:
-            self.send_header("Content-Length", str(len(body)))
+            self.send_header("Content-Length", str(len(body) or host.unsent_bytes))
         self.end_headers()
         self.wfile.write(body)
         self.close_connection = host.closes
@@ -77,12 +77,14 @@ class ProgramHost(ThreadingHTTPServer):
     """`status` may replace the answer for the range at an offset.
 
     With `closes`, it ends each connection without warning after an answer. With `drops`, it does so before the answer.
+    An error announces a page of `unsent_bytes`, which never comes. `open` has the connections that the device has not ended.
     """
 
     def __init__(self, certificates=None):
         super().__init__(("127.0.0.1", 0), RangeHandler)
         self.files, self.requests, self.closes, self.claimed_size = {}, [], False, None
         self.is_chunked, self.drops = lambda offset: False, False
+        self.unsent_bytes, self.open = 0, set()
         self.status = lambda offset: None
         self.url = f"{'https' if certificates else 'http'}://127.0.0.1:{self.server_port}"
         if certificates:
@@ -90,6 +92,13 @@ class ProgramHost(ThreadingHTTPServer):
             context.load_cert_chain(certificates / "server.pem", certificates / "server.key")
             self.socket = context.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
+
+    def finish_request(self, connection, address):
+        self.open.add(connection)
+        try:
+            super().finish_request(connection, address)
+        finally:
+            self.open.discard(connection)
 
     def handle_error(self, *_):
         """Devices reset their connections."""
