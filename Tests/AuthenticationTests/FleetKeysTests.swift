@@ -14,13 +14,12 @@ import Testing
 
     private func ask(
         _ keys: FleetKeys, _ credential: String, as key: DeviceKey? = nil, after seconds: UInt64 = 0, nonceAge: UInt64 = 0,
-        revoked: UInt64 = 0
+        revoked: UInt64 = 0, at tenant: String = ""
     ) throws(FleetKeys.Refusal) -> FleetKeys.Issue {
         let nonce = keys.nonce(at: now + seconds - nonceAge, from: origin)
         let proof = DeviceProof.make(key ?? device, credential: credential, nonce: nonce, id: "1", now: 0)
-        return try keys.issue(
-            credential: Array(credential.utf8), proof: Array(proof.utf8), revoked: RevokedTokens([RevokedToken(mark: revoked, tenant: "")]),
-            now: now + seconds, life: 60)
+        let list = RevokedTokens([RevokedToken(mark: revoked, tenant: tenant)])
+        return try keys.issue(credential: Array(credential.utf8), proof: Array(proof.utf8), revoked: list, now: now + seconds, life: 60)
     }
 
     private var enrolment: String { old.enrolmentToken(prefix: "pump", id: "one", expiry: now + 100) }
@@ -59,6 +58,20 @@ import Testing
         let proofForAnother = DeviceProof.make(device, credential: enrolment, nonce: nonce, id: "1", now: now)
         #expect(throws: FleetKeys.Refusal.invalidProof) {
             try old.issue(credential: Array(grant.utf8), proof: Array(proofForAnother.utf8), revoked: RevokedTokens(), now: now, life: 60)
+        }
+    }
+
+    /// A stored tenant's fleet also has its owner's ID, but a revocation has only the name.
+    @Test(arguments: ["acme", "acme/0123abcd"]) func aRevocationHoldsAtItsOwnTenant(scope: String) throws {
+        let keys = try #require(FleetKeys(secrets: ["old"], tenant: scope))
+        let token = keys.enrolmentToken(prefix: "pump", id: "one", expiry: now + 100)
+        let issue = try ask(keys, token)
+        let grant = try #require(issue.grant)
+        for credential in [grant, token] {
+            for mark in [TokenDigest.subject(Array(issue.device.utf8)), TokenDigest.id(Array("one".utf8))] {
+                #expect(throws: FleetKeys.Refusal.revoked) { try ask(keys, credential, revoked: mark, at: "acme") }
+                #expect(try ask(keys, credential, revoked: mark, at: "beta").device == issue.device)
+            }
         }
     }
 

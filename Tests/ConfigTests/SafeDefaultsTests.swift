@@ -58,6 +58,35 @@ import Testing
         #expect(InheritedGuard.all(in: rules, key: "endpoints").count == refused)
     }
 
+    /// One tenant's file must not stop the reload of the whole server.
+    @Test func aReloadRefusesSuchAnEntryOnlyInTheMainFile() throws {
+        var tenant = TenantConfig()
+        tenant.id = "acme"
+        tenant.endpoints = try ["match=a&timeout=1s", "match=*&token=required"].map { try EndpointRule(settingText: $0) }
+        var config = ServerConfig()
+        config.upstream.tenants = [tenant]
+        #expect(throws: ConfigError.self) { try InheritedGuard.check(config, after: ServerConfig()) }
+        try InheritedGuard.check(config, after: config)
+        config.upstream.tenants = [tenant.inFile]
+        try InheritedGuard.check(config, after: ServerConfig())
+    }
+
+    @Test(arguments: [
+        ("token=or_user", true), ("token=or_user access.deny=10.0.0.1", true), ("", false), ("timeout=1s", false),
+        ("access.deny=10.0.0.1", false), ("token=required", false), ("token=or_user token=required", false),
+    ])
+    func aLoginCountsAsATokenOnlyOnRequest(list: String, counts: Bool) throws {
+        let rules = try list.split(separator: " ").map { try EndpointRule(settingText: "match=a&\($0)") }
+        let own = RuleDemands(rules.map { PlainRule($0, isOperators: true) })
+        #expect(own.acceptsUsers(among: ["p"]) == counts)
+        #expect(!own.acceptsUsers(among: []))
+        // These lists may only restrict an endpoint.
+        for source in [GuardList.Source.shared, .concurrent] {
+            let restricting = RuleDemands(rules.map { PlainRule($0, isOperators: true, source: source) })
+            #expect(!restricting.acceptsUsers(among: ["p"]))
+        }
+    }
+
     @Test(arguments: [("", false), (", tenants: public", false), (", tenants: all", true)])
     func anSNIPortReachesAPrivateTenantOnlyOnRequest(keys: String, reaches: Bool) throws {
         let text = "proxy.ports: [{bind_addr: ':1', route: sni\(keys)}, {bind_addr: ':2', route: agents}]"
