@@ -88,7 +88,9 @@ def test_a_service_that_passes_keeps_its_connections_until_a_silent_close(share,
         assert len(shared.connections(20, "POST", "/")) == 20
 
 
-def test_a_failed_dial_ends_the_pass(share):
+@pytest.mark.parametrize("is_forwarded", [False, True], ids=["refused", "dropped"])
+def test_a_failed_dial_ends_the_pass(share, is_forwarded):
+    """A forwarder such as docker-proxy accepts a connection to a stopped service, and then drops it."""
     with Web(skips_bodies=True) as web:
         shared = share(web, "--http-client.max-idle-conns", 100, "--host-header", "shop.internal")
         flood(shared, lambda: web.probes)
@@ -96,9 +98,12 @@ def test_a_failed_dial_ends_the_pass(share):
         assert len(shared.connections(20)) == 1
         web.always_closes = True
         wait_until(lambda: shared.send("GET") and not web.open, DEADLINE, "an empty pool")
+        if is_forwarded:
+            assert shared.send("GET", "/drop").status == 502
         web.shutdown()
         web.socket.shutdown(socket.SHUT_RD)
-        assert shared.send("GET").status == 502
+        if not is_forwarded:
+            assert shared.send("GET").status == 502
         web.socket.close()
         web.socket = socket.create_server(("127.0.0.1", web.port))
         web.skips_bodies = web.always_closes = False

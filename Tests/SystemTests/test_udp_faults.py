@@ -3,13 +3,14 @@
 # ruff: noqa: F811
 
 import json
+import time
 from pathlib import Path
 
 import pytest
 
 import namespaces
 from clusters import status
-from peer.http1 import wait_until
+from peer.http1 import readable, wait_until
 from programs import SLOW
 from support import diagnose
 from support.own_faults import frozen
@@ -45,6 +46,24 @@ def test_a_flow_follows_the_agents_new_address(lan, new_node, real_agent):
         device.run("ip", "address", "add", f"{device.address}{digit}/24", "dev", "cable")
         client.wait()
     service.stop()
+
+
+def test_an_unanswered_flow_keeps_its_port_at_a_service_with_two_addresses(new_node, real_agent):
+    """The agent reaches localhost's addresses from different sources. It checks the sources once a second."""
+    node, port = udp_node(new_node)
+    with udp_socket() as service:
+        real_agent(node.upstream, "udp", "echo", f"localhost:{service.getsockname()[1]}")
+        client = Client(port)
+
+        def source():
+            wait_until(lambda: client.ask(0.05) or readable([service], 0), 15 * SLOW, "a datagram at the service")
+            return service.recvfrom(100)[1]
+
+        first, end = source(), time.monotonic() + 1.3
+        while time.monotonic() < end:
+            assert source() == first
+        service.sendto(b"late", first)
+        assert client.receive(15 * SLOW) == b"late"
 
 
 def test_no_flow_takes_the_port_of_a_stopped_service(lan, new_node, real_agent):
