@@ -106,13 +106,16 @@ def test_the_log_names_the_setting_for_a_missing_claim(new_node, tunnel, provide
     cases = [(STAFF, {"email_verified": None}, "set trust_email"), (STAFF, {"email": None}, "no usable email"),
              ({**STAFF, "provider": "trusting"}, UNVERIFIED, "set trust_unverified_email"),
              ({**STAFF, "provider": "trusting"}, {"email_verified": None, "xms_edov": "0"}, "xms_edov"),
-             ({**OPS, "provider": "trusting"}, OPS, "scopes and groups_claim")]
+             ({**OPS, "provider": "trusting"}, OPS, "scopes and groups_claim"),
+             ({**OPS, "provider": "trusting"}, UNVERIFIED, "scopes and groups_claim")]
     rules = [{"match": f"app{number}", "login": case[0]} for number, case in enumerate(cases)]
     node = new_node(workers=1, config=settings(provider, *rules, login={"providers": entries}))
     for number, (_, claims, expected) in enumerate(cases):
         provider.claims = {**ADA, **claims}
         found, reason = attempt(provider, node, "lacks a claim", f"https://app{number}.piko.test/")
         assert found == DENIED and expected in reason
+    # The last rule asks only for a group, so trusting the address would not help.
+    assert "email" not in reason
     visitors = {line["endpoint-id"]: line.get("visitor") for line in node.logged("lacks a claim")}
     assert (visitors["app1"], visitors["app4"]) == (ADA["sub"], ADA["email"])
 

@@ -10,7 +10,7 @@ from clusters import counter, endpoints, status
 from peer import agent as agents
 from peer import direct, websocket
 from peer.http1 import Connection, request, wait_until
-from programs import SLOW
+from programs import SLOW, metric
 from support.commands import run
 from support.load import Load
 from support.reload import changed, command
@@ -178,6 +178,20 @@ def test_disconnect_reaches_the_whole_cluster(clusters, peers, endpoint, transpo
     assert command(nodes[0], "disconnect")[0] == 2
     for agent in (one, other, staying):
         peers.call(agent.close())
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+def test_disconnect_ends_data_connections_that_outlive_their_session(new_node, peers, endpoint, transport):
+    node = new_node(workers=1)
+    headers = [("x-piko-transport", "direct/1"), ("x-piko-calls", "1"), ("User-Agent", "piko/0.12.0")]
+    agent = peers.call(agents.Agent.connect(node.upstream, endpoint, headers=headers))
+    _, data, _ = peers.call(direct.open_data(node.upstream, endpoint, agent.answer["x-piko-credential"]))
+    wait_until(lambda: metric(node, "piko_direct_connections") == 1, 10 * SLOW, "the data connection")
+    peers.call(agent.abort())
+    node.wait_log("^agent disconnected$")
+    assert command(node, "disconnect", "--endpoint", endpoint)[0] == 0
+    wait_until(lambda: metric(node, "piko_direct_connections") == 0, 5 * SLOW, "the end of the data connection")
+    peers.loop.call_soon_threadsafe(data.close)
 
 
 # ---- Found by review ----

@@ -202,6 +202,10 @@ def test_one_endpoint_admits_a_users_browser_and_the_backends_token(vendor):
     vendor.expect(200, WEB, backend)
     assert all(map(echoes, vendor.streams("acme", "ssh", ada)))
     assert b"missing authorization" in vendor.get(WEB).body
+    # A session counts only in Cookie, and no other field hides it.
+    [(_, cookie)] = session
+    assert vendor.get(WEB, [("X-Note", cookie)]).status == 401
+    assert vendor.get(WEB, [("X-Note", cookie.partition("=")[0] + "=stale"), *session]).status == 200
     assert vendor.get(WEB, [*RAW, *session], "/_piko/v1/tcp/web").status == 401
     assert verdict(vendor.get(WEB, [*session, ("Origin", "https://web.beta.localhost")], body=b"x")) == (403, "cross_origin")
     assert log_in(vendor, "eve@example.com")[0] == DENIED

@@ -451,6 +451,32 @@ def test_agent_takes_a_preamble_byte_by_byte(python_server, peers, real_agent, s
     assert line["client_addr"] == "[2001:db8::1]:999"
 
 
+def test_agent_stores_no_upload_while_it_connects_to_the_service(python_server, peers, real_agent, endpoint):
+    server = python_server(pool="connections=64, idle=16")
+
+    async def is_held_back():
+        await (await server.tunnel(endpoint)).session.open()
+        data = await server.data(endpoint)
+        stream = await data.begin()
+        try:
+            # Far more than the sockets' buffers hold.
+            for _ in range(128):
+                await asyncio.wait_for(stream.write(bytes(1 << 20)), 1)
+        except TimeoutError:
+            return True
+        finally:
+            stream.writer.transport.abort()
+            data.ended.set()
+        return False
+
+    # The service's queue is full, so its kernel answers no further connection.
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as busy, socket.create_connection(busy.getsockname()):
+        agent = real_agent(server.upstream_address, "tcp", endpoint, "%s:%d" % busy.getsockname(), "--connect.transport", "direct")
+        assert peers.call(is_held_back())
+        # A graceful stop would wait for those connections.
+        agent.kill()
+
+
 @pytest.mark.parametrize("broken", [{"version": 2}, {"flags": 2}, {"magic": b"HTTP"}])
 def test_agent_refuses_what_is_no_preamble(python_server, peers, real_agent, service, endpoint, broken):
     server, agent, target = agent_pair(python_server, real_agent, service, endpoint, "tcp", agents.echo)

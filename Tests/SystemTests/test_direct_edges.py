@@ -205,8 +205,8 @@ def test_raw_client_does_not_wait_for_what_never_comes(new_node, peers, transpor
 
 # ---- Readers that pause, or are slow ----
 
-def user_timeouts(pid):
-    """{address of the peer: TCP_USER_TIMEOUT in milliseconds} of a process's TCP connections."""
+def tcp_options(pid, option):
+    """{address of the peer: the option's value} of a process's TCP connections."""
     pidfd_getfd = 438
     found = {}
     pidfd = os.pidfd_open(pid)
@@ -222,7 +222,7 @@ def user_timeouts(pid):
             with socket.socket(fileno=copy) as one:
                 try:
                     if one.family in (socket.AF_INET, socket.AF_INET6) and one.type == socket.SOCK_STREAM:
-                        found[one.getpeername()[:2]] = one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
+                        found[one.getpeername()[:2]] = one.getsockopt(socket.IPPROTO_TCP, option)
                 except OSError:
                     pass                 # it listens, or just ended
     finally:
@@ -234,11 +234,23 @@ def test_no_time_limit_of_the_kernel_on_streams(new_node, tunnel, transport):
     """A limit on unacknowledged bytes would end a stream whose reader merely pauses; a session's peer always reads."""
     node = new_node(workers=1)
     agent = tunnel(node, agents.echo)
-    timeouts = user_timeouts(*node.workers())
+    timeouts = tcp_options(*node.workers(), socket.TCP_USER_TIMEOUT)
     assert timeouts[agent.socket.writer.get_extra_info("sockname")[:2]] == 30_000
     if transport == "direct":
         data = [writer.get_extra_info("sockname")[:2] for writer in agent.pool.writers]
         assert [timeouts[address] for address in data] == [0] * 4
+
+
+def test_small_writes_wait_for_no_acknowledgement(new_node, tunnel, endpoint):
+    """With Nagle's algorithm, each of them could take 40 ms longer, to a client as to an agent."""
+    node = new_node(workers=1)
+    agent = tunnel(node, agents.echo)
+    client = RawClient(node, endpoint)
+    with client.connection:
+        assert client.answer.status == 101
+        is_prompt = tcp_options(*node.workers(), socket.TCP_NODELAY)
+        assert is_prompt[client.connection.socket.getsockname()[:2]]
+        assert is_prompt[agent.socket.writer.get_extra_info("sockname")[:2]]
 
 
 @pytest.mark.soak

@@ -80,6 +80,13 @@ def test_a_node_that_dies_under_load(clusters, agent_file, service, endpoint):  
         load.more(300)
 
 
+def test_two_urls_may_lead_to_one_node(node, agent_file, service, endpoint):  # noqa: F811
+    """As over two uplinks. Only tunnels with the same URL avoid each other's node."""
+    by_name = ("localhost", node.upstream[1])
+    agent = agent_file(None, connect(node.upstream, by_name, redundancy=2) + listeners((endpoint, service().port)))
+    wait_until(lambda: len(agent.logged("^connected$")) == 2, 20 * SLOW, agent.tail)
+
+
 def test_a_server_that_never_answers(node, agent_file, service, endpoint):  # noqa: F811
     """Its kernel takes connections. The agent doesn't wait for it for all of `connect.timeout` if there is another one."""
     with socket.create_server(("127.0.0.1", 0)) as dead:

@@ -142,7 +142,9 @@ def test_a_flow_must_pass_every_address_list(new_node, real_agent, echo):
     tenant = {"id": "acme", "auth": {"hmac_secret_key": KEY}, "public": True, "proxy_access": deny(2)}
     tenant["endpoints"] = [{"match": "echo", "access": deny(3)}]
     rules = [{"match": "acme/echo", "access": deny(4)}]
-    node = new_node(workers=1, config=ports(udp_entry(port, endpoint_id="acme/echo"), upstream={"tenants": [tenant]}, endpoints=rules))
+    # The settings of another UDP port don't count here.
+    entries = udp_entry(udp_port(), endpoint_id="acme/other", access=deny(1)), udp_entry(port, endpoint_id="acme/echo")
+    node = new_node(workers=1, config=ports(*entries, upstream={"tenants": [tenant]}, endpoints=rules))
     real_agent(node.upstream, "udp", "echo", echo.port, "--connect.token", token(KEY), "--connect.tenant-id", "acme")
     admitted = Client(port).wait()
     for number in 2, 3, 4:
