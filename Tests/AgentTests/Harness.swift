@@ -100,6 +100,8 @@ final class TestServer: ListenerDelegate {
     let port: UInt16
     /// Statuses for the next upgrades; none left: they are accepted.
     var refusals: [Int] = []
+    /// Whether new sessions get a number and may make calls.
+    var takesCalls = false
     fileprivate(set) var targets: [String] = []
     fileprivate(set) var sessions: [MuxSession] = []
     /// Of a raw upgrade (forward): the WebSocket.
@@ -138,6 +140,15 @@ final class TestServer: ListenerDelegate {
 final class ServerSessionUser: MuxSessionDelegate {
     private(set) var goneAway = 0
     private(set) var ended = 0
+    /// The agent's calls. Each gets an empty object as its answer.
+    private(set) var calls: [RecordingDelegate] = []
+
+    override func session(_ session: MuxSession, accepted channel: YamuxChannel) {
+        calls.append(RecordingDelegate())
+        channel.delegate = calls.last
+        channel.resumeReading()
+        channel.write(Array("{}\n".utf8).span)
+    }
 
     override func sessionWentAway(_ session: MuxSession) { goneAway += 1 }
     override func sessionEnded(_ session: MuxSession, error: ChannelError?) { ended += 1 }
@@ -156,6 +167,9 @@ private final class TestUpgrade: HTTPConnection {
         let head = head
         let target = withHeadBytes { bytes in
             WebSocketUpgrade.writeAcceptance(head, bytes, into: &answer)
+            if server.takesCalls {
+                answer.append(Array("x-piko-session-number: \(server.sessions.count + 1)\r\nx-piko-node-mark: 7\r\n".utf8).span)
+            }
             answer.append("x-piko-transport: health/1\r\n\r\n")
             return string(bytes.extracting(head.target))
         }
@@ -171,7 +185,9 @@ private final class TestUpgrade: HTTPConnection {
         if target.contains("/_piko/") {
             server.rawChannels.append(channel)
         } else {
-            server.sessions.append(MuxSession(context.loop, carrier: channel, role: .server, delegate: server.user))
+            var limits = YamuxLimits()
+            limits.acceptsCalls = server.takesCalls
+            server.sessions.append(MuxSession(context.loop, carrier: channel, role: .server, limits: limits, delegate: server.user))
         }
     }
 }

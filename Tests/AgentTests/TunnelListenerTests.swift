@@ -13,12 +13,35 @@ import Testing
         let harness = try Harness(backend)
         let (server, listener) = try harness.tunnel(harness.tcpService(1))
         #expect(server.targets == ["/piko/v1/upstream/e"])
+        var recoveries = 0
+        listener.recovered = { recoveries += 1 }
         for round in 2...4 {
             server.carriers.last?.abort()
             #expect(harness.loop.turn { server.sessions.count == round && listener.isConnected })
         }
         #expect(harness.log.lines("connection to server lost", "\"endpoint-id\":\"e\"", "backoff").count == 3)
         #expect(harness.log.lines("\"msg\":\"connected\"").count == 4)
+        // Each makes the agent test the sessions of its other listeners.
+        #expect(recoveries == 3)
+    }
+
+    @Test func aBrokenSessionIsReportedOnce() throws {
+        let harness = try Harness()
+        let service = try TestService(harness.loop)
+        let server = try TestServer(harness.loop)
+        server.takesCalls = true
+        let listener = harness.listener(server, harness.tcpService(service.port))
+        listener.start()
+        #expect(harness.loop.turn { server.sessions.count == 1 && listener.isConnected })
+        let user = RecordingDelegate()
+        try server.open(user).write(Array("x".utf8).span)
+        #expect(harness.loop.turn { service.connections.first?.text == "x" })
+        server.carriers.last?.abort()
+        #expect(harness.loop.turn { server.sessions.count == 2 && listener.isConnected })
+        func reports() -> Int { server.user.calls.count { $0.text.contains("\"lost\"") } }
+        #expect(harness.loop.skip { reports() == 1 })
+        #expect(!harness.loop.skip { reports() > 1 })
+        listener.abandon()
     }
 
     @Test func comesBackWhenTheServerSaysGoodbye() throws {
@@ -152,6 +175,9 @@ import Testing
         #expect(finishedCount == 1)
         #expect(harness.loop.turn { server.user.ended == 1 && user.failure != nil })
         #expect(harness.loop.turn { service.connections[0].hasFailed || service.connections[0].hasEnded })
+        // A group counts the ends of its tunnels. One too many would end it while another tunnel still has streams.
+        listener.abandon()
+        #expect(finishedCount == 1)
     }
 }
 

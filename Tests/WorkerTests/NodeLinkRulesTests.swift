@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoReactor
+import PikoServerSettings
 import Testing
 
 @testable import PikoWorker
@@ -40,6 +41,13 @@ private final class Link: StreamLink {
         #expect(places.choose(for: .endpoint("0")).link?.state != .free)
         let served = (1...UInt8(200)).count { places.choose(for: .endpoint("\($0)")).link?.state == .free }
         #expect(served == 200)
+    }
+
+    @Test func aTenantsEndpointsShareTheirPlacesButTheOperatorsDoNot() {
+        let owners = OwnerMap(ServerConfig())
+        #expect(LinkShare("web", owners) != LinkShare("files", owners))
+        #expect(LinkShare("acme/web", owners) == LinkShare("acme/files", owners))
+        #expect(LinkShare("acme/web", owners) != LinkShare("beta/web", owners))
     }
 
     @Test func aSlowTransferKeepsALinkBusyUntilItEndsOrRests() {
