@@ -13,6 +13,7 @@ from peer import agent as agents
 from peer import direct
 from peer.http1 import Connection, readable, request, wait_until
 from programs import SLOW, metric
+from support.fast_clock import clock  # noqa: F401
 from support.ports import free_port
 
 
@@ -70,10 +71,12 @@ def test_requests_go_to_another_node(clusters, real_agent, service, endpoint, ho
 
 
 @pytest.mark.parametrize("transport", ["direct"])
-def test_a_tcp_client_that_waits_for_a_lost_agent_goes_to_another(new_node, peers, transport):
+@pytest.mark.parametrize("is_reported", [True, False], ids=["reported", "timeout"])
+def test_a_tcp_client_that_waits_for_a_lost_agent_goes_to_another(new_node, peers, transport, is_reported):
     """The lost agent's data connection stays open, and never says whether it reached the service."""
     address = ("127.0.0.1", free_port())
-    node = new_node(workers=1, config=json.dumps({"proxy": {"ports": [{"bind_addr": "%s:%d" % address, "endpoint_id": "db"}]}}))
+    proxy = {"ports": [{"bind_addr": "%s:%d" % address, "endpoint_id": "db"}]}
+    node = new_node(workers=1, config=json.dumps({"proxy": proxy if is_reported else proxy | {"timeout": "1s"}}))
     calls = [("x-piko-calls", "1"), ("User-Agent", "piko/0.12.0")]
     lost = peers.call(agents.Agent.connect(node.upstream, "db", headers=[*calls, ("x-piko-transport", "direct/1, unreached/1")]))
     _, data, _ = peers.call(direct.open_data(node.upstream, "db", lost.answer["x-piko-credential"]))
@@ -97,8 +100,12 @@ def test_a_tcp_client_that_waits_for_a_lost_agent_goes_to_another(new_node, peer
 
     try:
         with wait_until(waiting_client, 20 * SLOW, "a client on the data connection") as client:
-            peers.call(report_loss())
-            assert client.read_exactly(2) == b"hi"
+            if is_reported:
+                peers.call(report_loss())
+                assert client.read_exactly(2) == b"hi"
+            else:
+                # On a busy machine, the other agent may be too late as well.
+                assert readable([client.socket], 10 * SLOW), "proxy.timeout ends the wait"
     finally:
         peers.call(close())
 
@@ -123,6 +130,34 @@ def test_the_streams_of_a_lost_session_are_cut_and_counted(new_node, peers, tran
             peers.call(report_loss())
             assert readable([client.socket], 20 * SLOW)
             wait_until(lambda: metric(node, "piko_streams_cut_for_agent_total") == 1, 10 * SLOW, "the count")
+            with Connection(address, 20 * SLOW) as later:
+                later.send(b"hi")
+                assert later.read_exactly(2) == b"hi", "the agent that reported the loss keeps its own session"
         finally:
             peers.call(lost.abort())
             peers.call(other.close())
+
+
+@pytest.mark.parametrize("transport", ["mux"])
+@pytest.mark.parametrize("backend", ["epoll"], indirect=True)
+def test_its_streams_wait_until_another_agent_answers(clock, new_node, peers, real_agent, service, transport):  # noqa: F811
+    address = ("127.0.0.1", free_port())
+    node = new_node(workers=1, config=json.dumps({"proxy": {"ports": [{"bind_addr": "%s:%d" % address, "endpoint_id": "db"}]}}))
+    silent = peers.call(agents.Agent.connect(node.upstream, "db", agents.echo, headers=[("User-Agent", "piko/0.12.0")]))
+
+    async def fall_silent():
+        silent.socket.writer.transport.pause_reading()
+
+    try:
+        with Connection(address, 20 * SLOW) as client:
+            client.send(b"hi")
+            assert client.read_exactly(2) == b"hi"
+            peers.call(fall_silent())
+            clock.run(120, step=5)
+            assert not readable([client.socket], 0), "the client has nowhere else to go"
+            real_agent(node.upstream, "tcp", "db", service(agents.echo).port)
+            clock.run(40, step=1)
+            assert readable([client.socket], 20 * SLOW)
+            wait_until(lambda: metric(node, "piko_streams_cut_for_agent_total") == 1, 10 * SLOW, "the count")
+    finally:
+        peers.call(silent.abort())

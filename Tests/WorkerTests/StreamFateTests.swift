@@ -51,6 +51,20 @@ import Testing
         #expect(secondOfCut(other: 100..<200, same: 104..<200) == nil)
     }
 
+    /// The calls that are due first are made first. So a call that stays due would take the turn of other silent agents.
+    @Test(arguments: [true, false]) func rollCallsPause(hasTunnels: Bool) {
+        let start = Instant(nanoseconds: 0)
+        var silence = AgentSilence(at: start)
+        for second in [15, 100] {
+            let now = start + Duration.seconds(second)
+            silence.called(at: now, hasTunnels: hasTunnels)
+            #expect(silence.nextCall > now)
+            // Nobody can answer for an endpoint that has long been without a tunnel.
+            let isUrgent = hasTunnels || second == 15
+            #expect((silence.nextCall - now < AgentSilence.answerLife) == isUrgent)
+        }
+    }
+
     @Test func noticesKeepTheirText() {
         let texts: [String: AgentNotice.Kind] = [
             "roll-call/1/2": .rollCall(listener: 1, node: 2),
