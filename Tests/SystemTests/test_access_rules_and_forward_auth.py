@@ -200,6 +200,15 @@ def test_forward_auth(clusters, tunnel):
         checker.requests.clear()
 
 
+def test_forward_auth_costs_none_of_the_visitors_rate(new_node, tunnel):
+    rule = {"match": "app", "forward_auth": {"endpoint_id": "checker", "path": "/check"}}
+    node = new_node(workers=1, config=rules(rule, proxy={"public_url": "https://*.piko.test", "limits": {"max_request_rate_per_ip": 1}}))
+    for name in "checker", "app":
+        tunnel(node, name=name)
+    assert verdict(ask(node, "app")) == OK
+    wait_until(lambda: verdict(ask(node, "app")) == (429, "request_limit"), 20 * SLOW, "the limit")
+
+
 def test_check_prints_rules_that_it_can_read_again(provider, tmp_path, transport):  # noqa: F811
     def check(text):
         (tmp_path / "server.yaml").write_text(text)

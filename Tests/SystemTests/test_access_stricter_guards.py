@@ -85,6 +85,20 @@ def test_a_plain_port_that_gains_client_cas_closes_its_clients(new_node, tunnel,
         assert closes(lost) and echoes(kept)
 
 
+@one_transport
+def test_a_reload_leaves_tls_ports_without_client_cas_open(new_node, tunnel, certificates):
+    """The certificates stay the same, so the workers get only the settings."""
+    number, tls = free_port(), tls_settings(certificates)
+    proxy = {"tls": tls, "ports": [{"bind_addr": f"127.0.0.1:{number}", "endpoint_id": "app", "tls": tls}]}
+    node = new_node(workers=1, config=json.dumps({"proxy": proxy}))
+    tunnel(node, agents.demo, name="app")
+    configure(node, json.dumps({"proxy": proxy | {"timeout": "99s"}}))
+    changed(node, "reload")
+    for address in node.proxy, ("127.0.0.1", number):
+        with websocket(SecureConnection(address, client_context(certificates), "localhost", DEADLINE), HOST) as client:
+            assert echoes(client)
+
+
 @pytest.mark.parametrize("section", ["auth", "proxy_auth"])
 def test_a_demanded_claim_closes_the_tokens_without_it(joined, program, demo, section):
     first, second = joined(2).nodes

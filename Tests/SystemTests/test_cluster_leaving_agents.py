@@ -9,6 +9,7 @@ import time
 import pytest
 
 from clusters import Balancer, endpoints, seen, status
+from peer.agent import Agent
 from peer.http1 import Connection, request, wait_until
 from peer.secure import connect_flags
 from programs import SLOW, kill, metric
@@ -120,6 +121,19 @@ def test_a_drained_node_costs_an_agent_no_further_wait(new_node, peers, program,
     peers.loop.call_soon_threadsafe(way.close)
     # The next wait would be 3.2 s.
     assert attempts[6] - attempts[5] < 3
+
+
+def test_a_refusal_counts_while_another_node_serves(clusters, peers):
+    """So the listener is admitted at once when its endpoint has lost that node."""
+    holder, other = clusters.start(2, arguments=FLAGS, workers=1)
+    drain(holder)
+    agent = peers.call(Agent.connect(other.upstream, "web"))
+    wait_until(lambda: "web" in (endpoints(holder, other.id) or ()), DEADLINE, "the route")
+    listener = [("x-piko-listener", "1")]
+    assert admission(holder, "web", fields=listener) == 503
+    peers.call(agent.close())
+    wait_until(lambda: "web" not in (endpoints(holder, other.id) or ()), DEADLINE, "the route's end")
+    assert admission(holder, "web", fields=listener) == 101
 
 
 def test_a_drained_node_admits_only_a_listener_that_returns(new_node):

@@ -100,6 +100,22 @@ def test_tokens(new_node, endpoint, host, headers, cause, text):
     assert found["cause"] == cause and found["count"] == 5 and found["agent_addr"].startswith("127.0.0.1:")
 
 
+@pytest.mark.parametrize("transport", ["mux"])
+def test_an_agent_that_keeps_failing_hides_no_other(new_node, transport):
+    """A worker warns once a second at most. The other client calls itself `piko login`, which excuses no bad token."""
+    node = new_node(workers=1, config=f"upstream: {{auth: {{hmac_secret_key: '{SECRET}'}}}}\n")
+    began = time.monotonic()
+
+    def warnings_after_attempt(name, user_agent):
+        headers = [*bearer("x"), ("User-Agent", user_agent)]
+        assert request(node.upstream, target=f"/piko/v1/upstream/{name}", host="x", headers=headers).status == 401
+        return node.logged("^agent rejected$", **{"endpoint-id": name})
+
+    wait_until(lambda: warnings_after_attempt("noisy", "piko") and time.monotonic() - began > 1.5, 10 * SLOW, "its warning", every=0.05)
+    wait_until(lambda: warnings_after_attempt("other", "piko-login"), 30 * SLOW, "the other warning", every=0.05)
+    assert len(node.logged("^agent rejected$", **{"endpoint-id": "noisy"})) <= 1 + (time.monotonic() - began) // 10
+
+
 def test_limits(new_node, tunnel, endpoint, host):
     node = new_node(workers=1, config="proxy: {limits: {max_request_rate_per_ip: 2}}\n")
     tunnel(node)

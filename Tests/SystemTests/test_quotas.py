@@ -134,11 +134,20 @@ def test_quota_lets_the_next_token_in(new_node, peers, endpoint):
     node = new_node(arguments=UPSTREAM)
     limits = {"limits": {"max_tunnels": 1}}
     # More than 20 whole seconds must be left when the worker sees the token, or it gives no room early.
-    old = peers.call(agents.Agent.connect(node.upstream, endpoint, headers=bearer(token(sub="joe", iss="tests", seconds=23, piko=limits))))
+    headers = [*bearer(token(sub="joe", iss="tests", seconds=23, piko=limits)), ("x-piko-calls", "1"), ("User-Agent", "piko/0.12.0")]
+    old = peers.call(agents.Agent.connect(node.upstream, endpoint, headers=headers))
+
+    async def renew():
+        call = await old.session.open()
+        await call.write(json.dumps({"call": "renew", "token": token(sub="joe", iss="tests", piko=limits)}).encode() + b"\n")
+        return json.loads(await call.read_to_end())
+
     joe = limited("joe", max_tunnels=1)
     agent_refused(peers, node, endpoint, joe, "too many tunnels")
     new = connect_when_free(peers, node, endpoint, joe, timeout=21)
     assert not old.session.ended, "it waited for the end"
+    # It has given up its place, so a renewal would leave joe with two tunnels.
+    assert "needs a new session" in peers.call(renew()).get("error", "")
     agent_refused(peers, node, endpoint, joe, "too many tunnels")
     wait_until(lambda: old.socket.close_code == 1008, 20 * SLOW, "the end of the tunnel")
     agent_refused(peers, node, endpoint, joe, "too many tunnels")

@@ -10,6 +10,7 @@ from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
 from support.forward import TcpTunnel
+from support.own_faults import frozen
 from support.tenants import KEYS, TENANTS, agent, of  # noqa: F401
 from support.tokens import SECRET, bearer, token
 
@@ -102,6 +103,11 @@ def test_tokens_are_for_the_real_name(new_node, tunnel, endpoint, transport):
     assert every(node, f"my-{endpoint}", headers=good) == {"capital"}
     assert every(node, f"my-{endpoint}", headers=other) == {401}
     assert every(node, f"my-{endpoint}") == {401}
+    # A request without a token starts no search, so it costs the supervisor nothing.
+    with Connection(node.proxy, 10 * SLOW) as stranger:
+        assert stranger.request(host="first.example.com").status == 401
+        with frozen([node.process.pid]):
+            assert stranger.request(host="second.example.com").status == 401
 
 
 @once

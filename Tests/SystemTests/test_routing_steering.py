@@ -59,6 +59,8 @@ def test_requests_of_a_quiet_endpoint_are_not_relayed(start):
     clients = [connect() for _ in range(8)]
     assert all(client.request(host=HOST).body.startswith(b"127.0.0.1") for client in clients)
     assert metric(node, RELAYED) == 0 and metric(node, STEERED) >= 4
+    # Counted as new, they would hide the worker's queue from the supervisor.
+    assert metric(node, "piko_connections_moved_in_total") >= 4
     # The name is only a hint.
     assert clients[0].request(host="other.example.com").status == 502
     assert all(connect("other.example.com").request(host=HOST).status == 200 for _ in range(4))

@@ -237,7 +237,7 @@ def test_a_slow_api_needs_fewer_responses_to_pass_the_gate(busy_node, stack):
 def test_waiting_for_a_slow_service_is_no_shortage(busy_node, stack):
     client = stack.enter_context(browser(busy_node))
     # No response ends, so two start each second. A shortage would be reported after 4 s.
-    wait_started(client, ["/events"] * 12)
+    assert wait_started(client, ["/events"] * 12) > 3, "an unfinished response may still grow, so it does not count as small"
     assert counted(busy_node, "seconds", resource="memory") == 0
 
 
