@@ -170,7 +170,9 @@ import PikoWire
     @Test func whatAnEarlierSessionAskedForBlocksNothing() {
         var pool = Pool()
         for _ in 0..<8 { #expect(pool.machine.handle(.missed, now: pool.now) == 1) }
-        for _ in 0..<8 { _ = pool.machine.handle(.openOutdated, now: pool.now) }
+        var replacements = 0
+        for _ in 0..<8 { replacements += pool.machine.handle(.openOutdated, now: pool.now) }
+        #expect(pool.machine.opening == replacements, "attempts that have ended take no room")
         #expect(pool.machine.handle(.missed, now: pool.now) == 1, "at once, where a failure of this one waits")
     }
 

@@ -16,6 +16,8 @@ private final class OneServiceConnection: HTTPConnection {
     var refusals: [Int] = []
     var isClosed = false
     var passage = Passage.service
+    /// While this is set, a request waits for its service.
+    var isWaiting = false
 
     init(_ context: HTTPContext, channel: Channel, makeUpstream: @escaping () -> HTTPUpstream?) {
         self.makeUpstream = makeUpstream
@@ -23,6 +25,7 @@ private final class OneServiceConnection: HTTPConnection {
     }
 
     override func requestArrived() {
+        if isWaiting { return }
         if let upstream = makeUpstream() {
             proceed(with: upstream, as: passage)
         } else {
@@ -40,6 +43,13 @@ private final class OneServiceConnection: HTTPConnection {
     override func exchangeFinished() { summaries.append(summary) }
     override func happened(_ event: HTTPEvent) { if case .headRefused(let status) = event { refusals.append(status) } }
     override func connectionClosed() { isClosed = true }
+}
+
+/// A connection to a service that counts how often the service has ended it between two requests.
+private final class WatchedUpstream: HTTPUpstream {
+    var idleCloses = 0
+
+    override func closedWhileIdle() { idleCloses += 1 }
 }
 
 /// A client, the connection under test, and the services it dialled.
@@ -79,6 +89,12 @@ private final class Bench {
 
     func send(_ text: String) { client.write(Array(text.utf8).span) }
     func answer(_ text: String, from service: Int = 0) { services[service].stream.write(Array(text.utf8).span) }
+
+    /// Skips the time, and runs the timers that are then due.
+    func pass(_ time: Duration) {
+        loop.advanceTime(by: time)
+        loop.runTurn(until: loop.now)
+    }
 
     /// Sends text in one piece or byte by byte, turning the loop after each.
     func send(_ text: String, split: Bool, to stream: Stream) {
@@ -374,10 +390,72 @@ private let exchangeRows = [
     }
 
     @Test func anEndAfterSilence() throws {
-        let bench = try Bench()
+        let bench = try Bench { $0.headTimeout = .seconds(3_600) }
         bench.connection.finishSoon(quiet: .milliseconds(20))
         #expect(!bench.connection.isClosed)
         #expect(bench.loop.turn { bench.connection.isClosed })
+    }
+
+    @Test func anIdleConnectionEndsAtOnce() throws {
+        let bench = try Bench()
+        bench.hasService = false
+        bench.send("GET / HTTP/1.1\r\nHost: e\r\n\r\n")
+        #expect(bench.loop.turn { bench.connection.summaries.count == 1 && bench.connection.isIdle })
+        bench.connection.finishSoon()
+        #expect(bench.connection.isClosed)
+    }
+
+    @Test func idleConnectionsToTheServiceExpireAlsoAfterThePoolWasEmpty() throws {
+        let bench = try Bench()
+        for round in 0..<2 {
+            bench.send("GET / HTTP/1.1\r\nHost: e\r\n\r\n")
+            try #require(bench.loop.turn { bench.services.count > round && !bench.services[round].user.text.isEmpty })
+            bench.answer("HTTP/1.1 204 No Content\r\n\r\n", from: round)
+            #expect(bench.loop.turn { bench.pool.count == 1 })
+            bench.pass(bench.pool.idleTimeout + .seconds(1))
+            #expect(bench.loop.turn { bench.pool.count == 0 && bench.services[round].user.hasEnded })
+        }
+    }
+
+    /// The agent learns from it that a POST is not safe on an idle connection.
+    @Test(arguments: [false, true]) func aServiceThatEndsAnIdleConnectionIsNoticed(withReset: Bool) throws {
+        let loop = try Loop(backend: .epoll)
+        let (near, far) = try streamPair(loop)
+        let upstream = WatchedUpstream(near, pool: nil)
+        near.resumeReading()
+        // A close with unread bytes is a reset.
+        if withReset { near.write([0].span) }
+        #expect(loop.turn { near.pendingBytes == 0 })
+        far.abort()
+        #expect(loop.turn { upstream.idleCloses == 1 })
+    }
+
+    @Test func theWaitForAServiceDoesNotCountAgainstTheBodysRate() throws {
+        let bench = try Bench { $0.bodyRateMin = 10 }
+        let piece = String(repeating: "x", count: 150)
+        bench.connection.isWaiting = true
+        bench.send("POST / HTTP/1.1\r\nHost: e\r\nContent-Length: \(piece.count * 10)\r\n\r\n")
+        #expect(bench.loop.turn { bench.connection.summary.started.nanoseconds != 0 })
+        bench.pass(.seconds(120))
+        bench.connection.isWaiting = false
+        bench.connection.requestArrived()
+        for count in 1...10 {
+            bench.send(piece)
+            try #require(bench.loop.turn { bench.services[0].user.text.hasSuffix(String(repeating: piece, count: count)) })
+            bench.pass(.seconds(10))
+        }
+        bench.answer("HTTP/1.1 204 No Content\r\n\r\n")
+        #expect(bench.loop.turn { bench.clientUser.text.hasPrefix("HTTP/1.1 204") })
+    }
+
+    @Test(arguments: [200, 399, 400, 503]) func onlyAnErrorOfAnotherNodeHasACause(status: Int) throws {
+        let bench = try Bench()
+        bench.connection.passage = .node([])
+        bench.send("GET / HTTP/1.1\r\nHost: e\r\n\r\n")
+        try #require(bench.loop.turn { bench.services.first?.user.text.isEmpty == false })
+        bench.answer("HTTP/1.1 \(status) Any\r\nx-piko-cause: login_denied\r\nContent-Length: 2\r\n\r\nok")
+        #expect(bench.loop.turn { bench.clientUser.text.hasSuffix("ok") && bench.connection.summaries.count == 1 })
+        #expect((bench.connection.summaries.first?.cause != nil) == (status >= 400))
     }
 
     @Test func theLastAnswerSaysSo() throws {
@@ -411,6 +489,20 @@ private let exchangeRows = [
         bench.send("GET /next HTTP/1.1\r\nHost: e.f\r\n\r\n")
         #expect(bench.loop.turn { bench.services.first?.user.text.contains("GET /next") == true })
         #expect(bench.services[0].user.text.contains("smuggled") == false)
+    }
+
+    /// What a pump has carried is not dropped again, from the next request.
+    @Test func earlyAnswerDropsOnlyTheRestOfAPumpedBody() throws {
+        let bench = try Bench()
+        let third = String(repeating: "x", count: 20_000)
+        bench.send("POST / HTTP/1.1\r\nHost: e.f\r\nContent-Length: \(third.count * 3)\r\n\r\n" + third)
+        try #require(bench.loop.turn { bench.services.first?.user.bytes.count ?? 0 > third.count })
+        bench.send(third)
+        #expect(bench.loop.turn { bench.services[0].user.bytes.count > third.count * 2 })
+        bench.answer("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+        #expect(bench.loop.turn { bench.clientUser.text.hasSuffix("ok") })
+        bench.send(third + "GET /next HTTP/1.1\r\nHost: e.f\r\n\r\n")
+        #expect(bench.loop.turn { bench.services.count == 2 && bench.services[1].user.text.hasPrefix("GET /next ") })
     }
 
     @Test func upgradeBecomesBytesOnlyAfter101() throws {

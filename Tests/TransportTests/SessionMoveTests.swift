@@ -4,9 +4,10 @@ import PikoBase
 import PikoMemory
 import PikoReactor
 import PikoTestKit
-import PikoTransport
 import PikoWire
 import Testing
+
+@testable import PikoTransport
 
 /// Gives what agents get back, in the pieces in which it came.
 private final class AgentUser: MuxSessionDelegate {
@@ -225,7 +226,7 @@ private final class Sender: ChannelDelegate {
         #expect(!server.agentUser.hasEnded)
     }
 
-    @Test func thePeersEndComesBeforeTheMove() throws {
+    @Test(arguments: 1...2) func thePeersEndComesBeforeTheMove(moves: Int) throws {
         let server = try MovingServer(.epoll)
         let peer = RecordingDelegate()
         server.agentUser.makeDelegate = { peer }
@@ -236,10 +237,11 @@ private final class Sender: ChannelDelegate {
         server.agentUser.accepted[0].write([1].span)
         server.agentUser.accepted[0].finish()
         #expect(server.loop.turn { reader.hasEnded })
-        server.moveNow()
+        for _ in 0..<moves { server.moveNow() }
         channel.write([7].span)
         channel.finish()
         #expect(server.loop.turn { peer.bytes == [9, 7] && peer.hasEnded })
+        #expect(server.loop.turn { server.bridgesEnded == moves && server.session.streams.isEmpty })
         channel.close()
         #expect(server.loop.turn { server.session.streamCount == 0 && server.agent.streamCount == 0 })
     }
@@ -284,6 +286,38 @@ private final class Sender: ChannelDelegate {
         #expect(peer.bytes == bytes)
         server.agentUser.accepted[0].close()
         #expect(server.loop.turn { server.session.streamCount == 0 })
+    }
+
+    /// Such as the answer to a load balancer's ping.
+    @Test(arguments: [BackendChoice.epoll, .auto]) func whatACarrierWritesDuringItsMoveGoesAlong(_ backend: BackendChoice) throws {
+        let loop = try Loop(backend: backend)
+        let (left, right) = try streamPair(loop)
+        let carrier = WebSocketChannel(loop, over: left, role: .server)
+        let peer = WebSocketChannel(loop, over: right, role: .client)
+        let reader = RecordingDelegate()
+        peer.delegate = reader
+        peer.resumeReading()
+        var saved: [UInt8] = []
+        var socket: Int32?
+        carrier.write([1].span)
+        carrier.detach { descriptor, unsent in
+            var writer = StateWriter()
+            carrier.write(into: &writer, unsent: unsent)
+            saved = [UInt8](copying: writer.bytes.span)
+            socket = descriptor.take()
+        }
+        carrier.write([2].span)
+        #expect(loop.turn { socket != nil })
+        let number = try #require(socket)
+        let stream = try Stream(loop, adopting: OwnedDescriptor(number))
+        let bytes = saved
+        var state = StateReader()
+        let moved = try WebSocketChannel(loop, over: stream, role: .server, reading: &state, bytes.span)
+        moved.write([3].span)
+        #expect(loop.turn { reader.bytes.last == 3 })
+        #expect(reader.bytes == [1, 2, 3])
+        moved.abort()
+        peer.abort()
     }
 
     @Test func aPeerThatDiesMeanwhileEndsTheSessionHere() throws {
