@@ -13,6 +13,7 @@ private final class SessionRecorder: MuxSessionDelegate {
     var accepted: [YamuxChannel] = []
     var wentAway = false
     var idle = 0
+    var fellSilent = false
     var supplies: [StreamIDSupply] = []
     var ended = false
     var error: ChannelError?
@@ -26,6 +27,8 @@ private final class SessionRecorder: MuxSessionDelegate {
 
     override func sessionWentAway(_ session: MuxSession) { wentAway = true }
     override func session(_ session: MuxSession, streamIDsBecame supply: StreamIDSupply) { supplies.append(supply) }
+    override func sessionIsAwaited(_ session: MuxSession) -> Bool { true }
+    override func sessionFellSilent(_ session: MuxSession) { fellSilent = true }
     override func sessionIdle(_ session: MuxSession) { idle += 1 }
     override func sessionEnded(_ session: MuxSession, error: ChannelError?) {
         ended = true
@@ -101,6 +104,23 @@ private struct SessionPair {
         #expect(pair.agent.open() != nil)
         #expect(pair.loop.turn { pair.serverUser.wentAway })
         #expect(pair.agentUser.supplies == [.exhausted])
+    }
+
+    /// The request can then go to another agent, long before the next regular ping.
+    @Test func aRequestSoonShowsThatAQuietAgentIsGone() throws {
+        let loop = try Loop(backend: .epoll)
+        let (left, deaf) = try streamPair(loop)
+        let user = SessionRecorder()
+        var limits = YamuxLimits()
+        limits.keepAliveInterval = .seconds(60)
+        let server = MuxSession(loop, carrier: WebSocketChannel(loop, over: left, role: .server), role: .server, limits: limits, delegate: user)
+        loop.advanceTime(by: .seconds(5))
+        loop.runTurn(until: loop.now)
+        #expect(!user.fellSilent)
+        server.noteUse()
+        #expect(loop.skip(upTo: .seconds(5)) { user.fellSilent })
+        server.close()
+        deaf.close()
     }
 
     @Test func streamThatIsWrittenNothingToReachesThePeer() throws {
