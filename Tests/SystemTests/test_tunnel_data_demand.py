@@ -12,6 +12,7 @@ from peer import direct, http1, websocket
 from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW, metric
 from support.forward import TcpTunnel
+from support.own_faults import frozen
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 AUTO = ("--connect.transport", "auto")
@@ -176,11 +177,12 @@ def test_a_running_download_makes_room_beside_it(new_node, real_agent, service, 
 @pytest.mark.parametrize("size", [1, 150_000], ids=["long", "large"])
 def test_short_tcp_streams_use_the_session_until_another_kind_runs(new_node, real_agent, service, endpoint, size):
     node = new_node(workers=1)
-    real_agent(node.upstream, "tcp", endpoint, service(agents.echo).port, *AUTO)
+    agent = real_agent(node.upstream, "tcp", endpoint, service(agents.echo).port, *AUTO)
 
-    def echo(count):
-        client = TcpTunnel(node, endpoint)
-        client.send(bytes(count))
+    def echo(count, waiting=()):
+        with frozen(waiting):
+            client = TcpTunnel(node, endpoint)
+            client.send(bytes(count))
         assert client.read_exactly(count) == bytes(count)
         return client
 
@@ -193,7 +195,8 @@ def test_short_tcp_streams_use_the_session_until_another_kind_runs(new_node, rea
             client.connection.close()
         return metric(node, "piko_direct_streams_total") == before and data_connections(node) == 0
     wait_until(use_only_the_session, 20 * SLOW, "short streams without data connections")
-    with echo(size).connection:
+    # These bytes reach the agent before it has connected to the service.
+    with echo(size, waiting=[agent.pid]).connection:
         wait_until(lambda: data_connections(node) > 0, 10 * SLOW, "a spare connection")
     # A large stream counts for minutes.
     if size == 1:

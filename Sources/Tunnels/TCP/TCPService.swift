@@ -62,6 +62,8 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
     /// The connection to the service, while the channel leaves TLS.
     private var waitingService: Stream?
     private var early: [UInt8]
+    /// How many bytes the service got before the relay began.
+    private var earlyCount: UInt64 = 0
     private let started: Instant
     private var dial: Dial?
     private var relay: Relay?
@@ -129,10 +131,11 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
         if let version = service.settings.proxyProtocol { writeHeader(version, to: stream) }
         let waiting = early
         early = []
+        earlyCount = UInt64(waiting.count)
         stream.write(waiting.span)
         let relay = Relay(channel, stream) { [self] outcome in
             var outcome = outcome
-            outcome.leftBytes &+= UInt64(waiting.count)
+            outcome.leftBytes &+= earlyCount
             log("connection closed", outcome: outcome)
             end()
         }
@@ -143,7 +146,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
 
     private var extent: StreamExtent {
         let (received, sent) = relay?.carriedBytes ?? (0, 0)
-        return StreamExtent(bytes: received &+ sent, age: service.loop.now - started)
+        return StreamExtent(bytes: earlyCount &+ received &+ sent, age: service.loop.now - started)
     }
 
     /// Reports a long or large stream while it runs, so that the next one finds a data connection.
