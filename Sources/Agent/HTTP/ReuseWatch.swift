@@ -28,7 +28,6 @@ final class ReuseWatch {
 
     /// Whether a request that can't be repeated may take an idle connection.
     func permitsReuse() -> Bool {
-        if connections.keepsConnections { return true }
         if let oldest = pool.oldest { note(.stayedOpen(loop.now - oldest.idleSince)) }
         return connections.keepsConnections
     }

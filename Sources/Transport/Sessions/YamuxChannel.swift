@@ -411,7 +411,6 @@ extension YamuxChannel {
         pending.append(saved.pending.span)
         isBlocked = !pending.isEmpty
         hasStarted = true
-        isPaused = saved.hasUser
         if !saved.hasUser { returnWindow() }
     }
 

@@ -221,7 +221,7 @@ final class Retirement {
         if isParting, !siblings.isQuiet { return }
         links.leaveAll()
         // What was given away, and what was queued for those who left, has left this process before it ends.
-        guard siblings.isFlushed, isSent else {
+        guard isSent else {
             flushed?.schedule(after: Self.flushAfter)
             return
         }

@@ -38,7 +38,7 @@ final class Visit {
     /// `edits`, with the last of `authorizations` that the client's service may get.
     func allEdits(for client: ProxyConnection) -> FieldEdits {
         var all = edits
-        if !authorizations.isEmpty { all.added += TokenGuard.line(of: authorizations, for: client) }
+        all.added += TokenGuard.line(of: authorizations, for: client)
         return all
     }
 
