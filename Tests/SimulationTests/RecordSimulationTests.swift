@@ -1,4 +1,4 @@
-// A sample of the histories in `RecordScenario`. `script/check records` runs 10,000, and PIKO_SEED replays one.
+// A sample of the histories in `RecordScenario`. `script/check records` runs 10,000, and PIKO_REPLAY replays one.
 
 import PikoClusterSimulator
 import PikoTestKit

@@ -1,6 +1,6 @@
 // 250 random lives of small clusters. A failure names its seed and what happened; the same again, alone:
 //
-//   PIKO_SEED=123 swift test --filter SimulationTests
+//   PIKO_REPLAY=123 swift test --filter SimulationTests
 //
 // `script/simulate` runs a hundred thousand.
 
@@ -11,7 +11,7 @@ import Testing
 
 @Suite struct SimulationTests {
     /// The seed to replay, if one is given.
-    static let seed = ProcessInfo.processInfo.environment["PIKO_SEED"].flatMap { UInt64($0) }
+    static let seed = ProcessInfo.processInfo.environment["PIKO_REPLAY"].flatMap { UInt64($0) }
     static let firsts: [UInt64] = seed.map { [$0] } ?? Array(stride(from: 1, to: 251, by: 50))
 
     @Test(arguments: firsts)

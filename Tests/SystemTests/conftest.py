@@ -11,6 +11,7 @@ import gc
 import inspect
 import itertools
 import os
+import random
 
 import pytest
 
@@ -40,11 +41,12 @@ ON_BOTH_BACKENDS = {
     "test_tls_records", "test_tunnel_burst", "test_tunnel_stale_connections", "test_tunnel_stream_ends", "test_tunnel_streams",
     "test_upgrade",
 }
-# The files whose subject is not how streams travel. They run with `direct` alone, which has a session beside its data connections.
+# The files whose subject is not how streams travel. Each runs with the one transport that the seed chooses for it,
+# so list no file whose fixtures skip a transport.
 ON_ONE_TRANSPORT = {
-    "test_access", "test_access_rate_limits", "test_access_revocation", "test_admin", "test_agent_reload", "test_agent_service_manager",
+    "test_access", "test_access_rate_limits", "test_access_revocation", "test_admin", "test_agent_reload",
     "test_agent_upgrade", "test_auth", "test_bench", "test_client_forward_hints", "test_cluster_membership", "test_cluster_rolling",
-    "test_cluster_routing", "test_config_first_steps", "test_config_saved_files", "test_connect_proxy", "test_edge",
+    "test_cluster_routing", "test_config_first_steps", "test_config_saved_files", "test_connect_proxy",
     "test_events_failure_causes", "test_everything", "test_http_grpc", "test_http_h2", "test_http_host_header", "test_http_max_forwards",
     "test_orphans", "test_owners_usage", "test_routing_load_balancing", "test_security_rows", "test_service_manager", "test_status",
     "test_tenants", "test_tls", "test_tls_entrance", "test_tunnel_congestion_control", "test_udp_ports", "test_upgrade_tls",
@@ -74,8 +76,8 @@ def everyday_variant(item):
     # These tests are long, and a node with TLS runs all that a plain one runs.
     if name == "test_cluster_rolling":
         values["security"] = "tls"
-    if name in ON_ONE_TRANSPORT and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and not chooses_transport(item.function):
-        values["transport"] = "direct"
+    if name in ON_ONE_TRANSPORT and "transport" in values and "PIKO_TRANSPORTS" not in os.environ and not chooses_transport(item.function):
+        values["transport"] = "direct" if is_repeat else random.Random(f"{programs.SEED} {name}").choice(TRANSPORTS)
     return values
 
 

@@ -29,6 +29,8 @@ from peer.secure import SecureAddress
 ROOT = Path(__file__).resolve().parents[2]
 BIN = abilities.BIN
 SOAK = os.environ.get("PIKO_SOAK") == "1"
+# Chooses the samples, sizes and orders that tests draw. CI takes it from the commit.
+SEED = int(os.environ.get("PIKO_SEED", "1"))
 LIBC = ctypes.CDLL(None, use_errno=True)
 PR_SET_PDEATHSIG = 1
 DIES_WITH_US = [shutil.which("setpriv"), "--pdeathsig", "KILL", "--"]

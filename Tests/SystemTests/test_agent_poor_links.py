@@ -2,14 +2,13 @@
 
 # ruff: noqa: F811
 
-import os
 import random
 import time
 
 import pytest
 
 from peer.http1 import Connection, wait_until
-from programs import SLOW, scaled
+from programs import SEED, SLOW, scaled
 from support.clocks import UnsetClock
 from support.diagnose import Diagnosis
 from support.poor_link import Download, device  # noqa: F401
@@ -79,15 +78,14 @@ def unset_clock(device):
 
 @pytest.mark.timeout(900)
 def test_a_bad_day(device):
-    seed = int(os.environ.get("PIKO_SEED", "1"))
-    chance = random.Random(seed)
+    chance = random.Random(SEED)
     events = [(new_mapping,), (kill,), (small_mtu,), (unset_clock,)]
     events += scaled([(gap, chance.randint(2, 14)), (gap, chance.randint(15, 59)), (new_mapping,)], [])
     chance.shuffle(events)
     wait_until(device.serves_udp, 30 * SLOW, "the routes at the other node")
     for event, *arguments in [(gap, scaled(60, 18)), *events]:
         took = event(device, *arguments)
-        print(f"seed {seed}: {event.__name__} {arguments}: new requests worked after {took:.1f} s")
+        print(f"seed {SEED}: {event.__name__} {arguments}: new requests worked after {took:.1f} s")
         assert took < RECOVERY_MAX
 
 

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from programs import SLOW
+from programs import SEED, SLOW
 from promises.owners import OWNERS
 from promises.promise import Place
 from promises.run import Run
@@ -16,7 +16,6 @@ from promises.table import TABLE
 from promises.transitions import TRANSITIONS
 from support.ports import releasing_ports
 
-SEED = os.environ.get("PIKO_SEED", "1")
 NAMES = os.environ.get("PIKO_PROMISES", "").split()
 CLUSTERS = list(itertools.product(OWNERS, Source))
 ORDER = random.Random(SEED).sample(TRANSITIONS, len(TRANSITIONS))

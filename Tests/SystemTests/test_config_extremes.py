@@ -17,12 +17,11 @@ from extremes.trial import Trial
 from extremes.values import Case
 from peer import agent as agents
 from peer import websocket
-from programs import ROOT, SLOW, SOAK, scaled
+from programs import ROOT, SEED, SLOW, SOAK, scaled
 from support.reload import changed
 
 pytestmark = pytest.mark.timeout(scaled(7200, 240) * SLOW)
 FAMILIES = keys.families()
-SEED = int(os.environ.get("PIKO_SEED", "1"))
 
 
 @pytest.fixture

@@ -14,9 +14,8 @@ import pytest
 from peer import agent as agents
 from peer.http1 import Connection, read_message, request, response
 from peer.secure import context_of, like
-from programs import SLOW, metric
+from programs import SEED, SLOW, metric
 
-SEED = os.environ.get("PIKO_SEED", "1")
 ROUNDS = int(os.environ.get("PIKO_ROUNDS", "12"))
 CONNECTING = threading.Lock()
 

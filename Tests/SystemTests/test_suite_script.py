@@ -52,6 +52,7 @@ def tree(tmp_path):
     files |= {f"Tests/SystemTests/test_{name}.py": "" for name in ("access_admission", "http_isolation", "http_ntlm", "proxy_http")}
     files |= {
         "bin/swift": SWIFT,
+        "bin/git": '#!/bin/sh\necho "${COMMIT:-00000110}"',
         "bin/promtool": STAND_IN,
         "script/lib/packages.sh": "install_packages() { :; }",
         ".venv/bin/python": f'#!/bin/sh\nexec "{sys.executable}" "$@"',
@@ -93,13 +94,20 @@ def test_one_run_of_ci_reports_every_failure(tree):
     said = run(tree, ".ci/run", broken="lint debug a system demo", status=1, PIKO_REQUIRE="ipv6")
     for words in "lint is broken", "it does not compile", "test_one[a system]", "forbids this skip":
         assert words in said, said
-    assert "FAILED: 'script/demo --once' 'script/test' 'script/lint' 'script/test release'" in said
+    assert "FAILED with PIKO_SEED=17: 'script/demo --once' 'script/test' 'script/lint' 'script/test release'" in said
 
 
 def test_ci_has_the_variables_of_a_login(tree):
     (tree / "script/test").write_text("#!/bin/sh\nprintenv USER LOGNAME HOSTNAME LANG TERM\n")
     run(tree, ".ci/run")
     assert "\nada\nada\n" in run(tree, ".ci/run", USER="ada")
+
+
+def test_ci_takes_its_seed_from_the_commit_unless_one_is_given(tree):
+    (tree / "script/test").write_text('#!/bin/sh\necho "the tests got $PIKO_SEED."\n')
+    assert "the tests got 255." in run(tree, ".ci/run", COMMIT="00000ffabc")
+    assert "the tests got 8." in run(tree, ".ci/run", COMMIT="0000008abc")
+    assert ".ci/run: PIKO_SEED=5\n" in run(tree, ".ci/run", PIKO_SEED="5")
 
 
 def test_ci_builds_and_tests_each_set_of_programs_once(tree):

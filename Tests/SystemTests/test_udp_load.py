@@ -2,7 +2,6 @@
 
 # ruff: noqa: F811
 
-import os
 import signal
 import socket
 import struct
@@ -13,7 +12,7 @@ import pytest
 
 from clusters import wait_all_active
 from peer.http1 import wait_until
-from programs import SLOW, descriptors, metric, resident_bytes, scaled
+from programs import SEED, SLOW, descriptors, metric, resident_bytes, scaled
 from support.reload import changed
 from support.tcp_ports import ports
 from support.udp import BYTES_MAX, Client, Crowd, drops, echo, own_network, udp_entry, udp_port, udp_socket  # noqa: F401
@@ -43,7 +42,7 @@ def test_runs_of_equal_datagrams_keep_their_boundaries_and_owners(pair):
 
 
 def test_each_client_gets_its_own_datagrams_whole(pair, echo):
-    crowd = Crowd(pair[3], 1000, seed=int(os.environ.get("PIKO_SEED", "1")))
+    crowd = Crowd(pair[3], 1000, seed=SEED)
     for _ in range(scaled(2000, 125)):
         crowd.exchange([crowd.size() for _ in range(16)])
     edges = {0, 1, 11, 12, 1472, 1473, 16_384, 32_768, BYTES_MAX - 1, BYTES_MAX}
