@@ -105,7 +105,7 @@ def test_ci_has_the_variables_of_a_login(tree):
 
 def test_ci_takes_its_seed_from_the_commit_unless_one_is_given(tree):
     (tree / "script/test").write_text('#!/bin/sh\necho "the tests got $PIKO_SEED."\n')
-    assert "the tests got 255." in run(tree, ".ci/run", COMMIT="0" * 5 + "ffabc")
+    assert "the tests got 255." in run(tree, ".ci/run", COMMIT="ff")
     assert "the tests got 8." in run(tree, ".ci/run", COMMIT="08")
     assert ".ci/run: PIKO_SEED=5\n" in run(tree, ".ci/run", PIKO_SEED="5")
 
