@@ -58,6 +58,31 @@ def test_one_login_opens_the_routes_whose_rules_admit_the_visitor(clusters, agen
     assert verdict(browser.ask(f"{SHOP}/acme/api", [])) == REQUIRED
 
 
+def test_a_routes_own_session_counts_only_while_its_rule_admits_it(site, tunnel, provider):
+    options = {"login": {"providers": [entry(provider), entry(provider, "other")]},
+               "proxy": {"routes": ["shop.test=app", "shop.test/api=api"]}}
+    node, _ = site()
+    tunnel(node, name="api")
+
+    def reload(login):
+        configure(node, settings(provider, {"match": "app", "login": login}, {"match": "api", "login": STAFF}, **options))
+        changed(node, "reload")
+    reload(STAFF)
+    ada = logged_in(provider, node, url=f"{SHOP}/").cookies("shop.test")
+    provider.claims = {**ADA, "sub": "user-2", "email": "bob@example.com"}
+    bob = logged_in(provider, node, url=f"{SHOP}/api").cookies("shop.test")
+    assert verdict(request(node.proxy, headers=ada, host="shop.test")) == OK
+
+    # The same address at another provider may be another person.
+    reload({**STAFF, "provider": "other"})
+    assert verdict(request(node.proxy, headers=ada, host="shop.test")) == REQUIRED
+
+    # A refused session does not hide another route's session that the rule admits.
+    reload({"provider": "work", "emails": ["bob@example.com"]})
+    assert verdict(request(node.proxy, headers=ada, host="shop.test")) == DENIED
+    assert verdict(request(node.proxy, headers=[*ada, *bob], host="shop.test")) == OK
+
+
 def test_routes_share_a_login_that_their_agents_demand(new_node, real_agent, service, provider):
     people = {"web": ADA["email"], "api": ADA["email"], "admin": "bob@example.com"}
     node = new_node(workers=1, config=settings(provider, proxy={"routes": [f"shop.test/{name}={name}" for name in people]}))

@@ -171,6 +171,8 @@ def test_the_operators_service_gets_its_own_tokens_but_no_users(site):
     gus = site.invite("gus")
     site.wait_for("wiki")
     assert site.gets("wiki", f"Bearer {site.signed()}")
+    # The service must see an expired token to tell its client to renew it.
+    assert site.gets("wiki", f"Bearer {site.signed(seconds=-3600)}")
     for one in gus, *gus.split("~"):
         assert not site.gets("wiki", f"Bearer {one}")
     # A suspended user may be resumed.
