@@ -51,6 +51,11 @@ def test_the_lowest_limit_applies(vendor):
     vendor.expect(429, WEB)
     assert {vendor.get(MODEL).status for _ in range(10)} == {200}
 
+    # A rule that sets only one limit does not hide the other.
+    vendor.succeeds("rules", "add", "acme/w*", "--max-body-bytes", "500")
+    notes = vendor.call("GET", "explain?endpoint=acme/web")["notes"]
+    assert "Its rules set max_body_bytes: 100, max_request_rate: 1." in notes
+
 
 def test_a_public_path_lifts_only_its_own_rules_login_and_a_group_stays_whole(vendor):
     vendor.customer("acme", public=True)

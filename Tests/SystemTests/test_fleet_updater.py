@@ -178,6 +178,18 @@ def test_a_download_outlasts_interruptions_and_a_spoiled_part(managed, signer, p
     assert min(later - earlier for earlier, later in zip(times[-4:], times[-3:])) < 2.9
 
 
+def test_a_whole_part_is_installed_without_a_new_download(managed, signer, program_host):
+    """The power failed between the last range and the installation."""
+    device, content = managed(), script()
+    folder = device.state / "update" / digest(content)
+    for one in folder.parent, folder:
+        one.mkdir(0o700, exist_ok=True)
+    (folder / "part").touch(0o600)
+    (folder / "part").write_bytes(content)
+    assert_done(device.give(signer.order(program_host.publish(content))))
+    assert [offset for offset, _ in program_host.requests] == [len(content)]
+
+
 def test_a_download_pauses_and_gives_up_when_the_host_drops_its_requests(managed, signer, program_host):
     device, program_host.drops = managed(skips_time=True), True
     order = signer.order(program_host.publish(script()))

@@ -11,6 +11,7 @@ from programs import SLOW, metric
 from support.logins import CLUSTER_KEY, PAGE
 
 HOST = "shop.test"
+REFRESH = "5; url=next;path=/new"
 CONFIG = json.dumps({
     "trusted_proxies": ["none"],
     "proxy": {"routes": [f"{HOST}/app=web/", f"{HOST}/whole=web", f"{HOST}/ruled=ruled/", f"{HOST}/told=told/",
@@ -21,7 +22,8 @@ CONFIG = json.dumps({
 
 
 def redirect(seen):
-    return response(303, "See Other", [("Location", seen.get("x-to") or f"http://{seen.get('host')}/new"), ("Set-Cookie", "a=b; Path=/new")])
+    location = seen.get("x-to") or f"http://{seen.get('host')}/new"
+    return response(303, "See Other", [("Location", location), ("Set-Cookie", "a=b; Path=/new"), ("Refresh", REFRESH)])
 
 
 @pytest.mark.parametrize("security, transport", [("tls", "mux")])
@@ -57,6 +59,8 @@ def test_the_prefix_is_restored_once_on_every_way(clusters, real_agent, service)
     moved = {"/new": "/api/new", "/author": "/api/author", "https://both.test/old/": "https://both.test/api/old/"}
     for sent in [*kept, *moved]:
         assert request(entry.proxy, "GET", "/api/old", [("X-To", sent)], host="both.test").get("location") == moved.get(sent, sent)
+    # A URL that resembles a cookie's attribute stays as it is.
+    assert ask(entry, "/app/old").get("refresh") == REFRESH
     # Relative links need the final slash.
     assert [ask(entry, target, PAGE).get("location") for target in ("/app", "/app?a=/b")] == ["/app/", "/app/?a=/b"]
     assert {ask(entry, "/app/", PAGE).status, ask(entry, "/whole", PAGE).status, ask(entry, "/app", PAGE, "POST").status} == {303}
