@@ -85,11 +85,14 @@ def try_alone(progress: Progress, switch: Switch, runner: Runner) -> bool:
 
 
 def try_together(progress: Progress, switches: list[Switch], group: Group, runner: Runner) -> bool:
-    """Runs a group's tests with all uncaught switches on, so that the survivors share one run. Returns whether it needs another turn."""
-    tests = [test for test in progress.tests_of(group) if open_to(progress, test, switches)]
+    """Runs a group's tests with the uncaught switches on, so that the survivors share one run. Returns whether it needs another turn."""
+    tests = progress.tests_of(group)
+    waiting = [switch for switch in switches if any(progress.could_catch(test, switch.number) for test in tests)]
+    # Switches in one function often hide each other, so they take turns.
+    chosen = list({(switch.path, switch.declaration_lines): switch for switch in waiting}.values())
+    tests = [test for test in tests if open_to(progress, test, chosen)]
     if not tests:
         return False
-    chosen = [switch for switch in switches if any(progress.could_catch(test, switch.number) for test in tests)]
     if suspect := try_batch(progress, chosen, tests, runner):
         bisect(progress, chosen, suspect, runner)
     return True

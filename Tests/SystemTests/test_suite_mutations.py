@@ -46,9 +46,9 @@ def progress(tmp_path):
     progress.close()
 
 
-def try_to_the_end(progress, fails, count=1):
+def try_to_the_end(progress, fails, count=1, functions=16):
     runner = FakeRunner(fails)
-    switches = [switch(number) for number in range(count)]
+    switches = [switch(number, f"Sources/{number % functions}.swift") for number in range(count)]
     for one in switches:
         while trials.try_alone(progress, one, runner):
             pass
@@ -145,6 +145,11 @@ def test_survivors_share_one_run_of_their_later_tests(crowded):
 def test_a_shared_failure_catches_only_the_switches_that_cause_it_alone(crowded, fails, caught):
     try_to_the_end(crowded, lambda name, on: name == f"{LONG}7" and fails(on), count=16)
     assert [verdict(crowded, number)[0] for number in range(16)] == ["caught" if number in caught else "survived" for number in range(16)]
+
+
+def test_a_switch_hides_no_other_in_its_function(crowded):
+    try_to_the_end(crowded, lambda name, on: name == f"{LONG}7" and 0 in on and 8 not in on, count=16, functions=8)
+    assert [number for number in range(16) if crowded.catcher(number)] == [0]
 
 
 def test_a_later_run_goes_on_and_repeats_only_edited_tests(progress, tmp_path):
