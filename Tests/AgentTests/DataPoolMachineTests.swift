@@ -112,6 +112,14 @@ import PikoWire
         #expect(pool.machine.nextDeadline == .never)
     }
 
+    @Test func aCallLongAfterABurstOpensOnlyOne() {
+        var pool = Pool()
+        for _ in 0..<10 { pool.rawStream() }
+        pool.pass(.seconds(1_000))
+        while pool.machine.idle > 0 { pool.handle(.closed(wasIdle: true)) }
+        #expect(pool.handle(.missed) == 1)
+    }
+
     @Test func anIdleOneThatEndsIsReplacedWhileThereIsDemand() {
         var pool = Pool()
         pool.handle(.missed)

@@ -97,4 +97,10 @@ import Testing
         timer.fired()
         #expect(retries == 1)
     }
+
+    /// A proxy's 404 may mean a wrong URL, which waiting does not mend.
+    @Test(arguments: [(403, false), (404, false), (407, false), (408, true), (429, true), (502, true), (521, true)])
+    func onlySomeAnswersOfAProxyPassByThemselves(status: Int, isTransient: Bool) {
+        #expect(ConnectError(status: status, text: "", isForeign: true).isTransient == isTransient)
+    }
 }

@@ -396,6 +396,19 @@ private let exchangeRows = [
         #expect(bench.loop.turn { bench.connection.isClosed })
     }
 
+    @Test func aRequestWhoseHeadHasBegunIsStillServed() throws {
+        let bench = try Bench { $0.headTimeout = .seconds(3_600) }
+        bench.send("GET / HTTP/1.1\r\nHo")
+        try #require(bench.loop.turn { bench.connection.keptBytes > 0 })
+        bench.connection.finishSoon()
+        try #require(!bench.connection.isClosed)
+        bench.send("st: e\r\n\r\n")
+        try #require(bench.loop.turn { bench.services.first?.user.text.isEmpty == false })
+        bench.answer("HTTP/1.1 204 No Content\r\n\r\n")
+        #expect(bench.loop.turn { bench.clientUser.hasEnded })
+        #expect(bench.clientUser.text == "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+    }
+
     @Test func anIdleConnectionEndsAtOnce() throws {
         let bench = try Bench()
         bench.hasService = false

@@ -92,6 +92,18 @@ private final class Link: StreamLink {
         #expect(link(for: 99) === own[5])
     }
 
+    /// The owner's other links may be broken too, so the stream takes none of them.
+    @Test(arguments: [(1, 0, true), (3, 28, true), (4, 0, false), (1, 31, false)])
+    func aStreamThatFoundABrokenLinkGetsANewOneWithinTheLimits(own: Int, dialing: Int, dials: Bool) {
+        let links = StreamLinks<Link>()
+        for _ in 0..<own { _ = links.add(Link(.free), for: .endpoint("0")) }
+        switch links.choose(for: .endpoint("0"), dialing: dialing, isFresh: true) {
+        case .use: Issue.record("it took an old link")
+        case .dial: #expect(dials)
+        case .common: #expect(!dials)
+        }
+    }
+
     /// A dead path, a busy peer that has closed its window, a slow path, and a path that comes back.
     @Test(
         arguments: [
