@@ -9,7 +9,7 @@ import pytest
 from clusters import endpoints
 from peer.hello import SSL_REQUEST
 from peer.http1 import wait_until
-from programs import SLOW
+from programs import SLOW, metric
 from support.certificates import certificates, client_context  # noqa: F401
 from support.ports import free_port
 from support.tcp_ports import answer_to, connect, entry, ports
@@ -65,6 +65,9 @@ def test_only_the_cancel_request_passes_a_port_with_tls(clusters, real_agent, da
             with accept(database) as service:
                 assert service.recv(100) == b"direct TLS"
     assert not back.logged(WARNING)
+    # The other node may keep connections to `back`, but none to `front`.
+    wait_until(lambda: metric(front, "piko_connections_open", port="proxy") == 0, 20 * SLOW, "the end of all clients")
+    assert metric(front, "piko_failures_total", cause="service_timeout") == 0, "a delivered request is no failure"
 
 
 def test_guarded_ports_drop_a_strangers_request_with_one_warning(new_node, real_agent, database, certificates):  # noqa: F811

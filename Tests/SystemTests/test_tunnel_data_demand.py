@@ -11,6 +11,7 @@ from peer import agent as agents
 from peer import direct, http1, websocket
 from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW, metric
+from support.fast_clock import clock  # noqa: F401
 from support.forward import TcpTunnel
 from support.own_faults import frozen
 
@@ -217,6 +218,20 @@ def test_rare_requests_do_not_keep_a_connection_open(new_node, real_agent, servi
         time.sleep(1)  # makes the requests rare
         return data_connections(node) == 0
     wait_until(have_ended, 150, "the end of the data connections")
+
+
+@pytest.mark.parametrize("backend", ["epoll"], indirect=True)
+def test_rare_requests_return_to_the_session_without_a_failure(clock, new_node, real_agent, service, endpoint, host):  # noqa: F811
+    node = new_node(workers=1)
+    real_agent(node.upstream, "http", endpoint, service().port, *AUTO)
+    with Connection(node.proxy, timeout=30 * SLOW) as client:
+        wait_until(lambda: requests_on_data_connections(node, client, host), 30 * SLOW, "a busy endpoint")
+
+    def uses_data_connection():
+        clock.jump(5)
+        with Connection(node.proxy, timeout=30 * SLOW) as client:
+            return requests_on_data_connections(node, client, host, 1)
+    assert any(not uses_data_connection() and data_connections(node) == 0 for _ in range(60))
 
 
 def test_a_node_bounds_idle_connections_of_all_agents(new_node, peers, endpoint, transport):

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from agent_life import agent_file, listeners  # noqa: F401
+from clusters import wait_seen
 from peer import agent as agents
 from peer import direct
 from peer.http1 import Connection, readable, request, wait_until
@@ -161,3 +162,37 @@ def test_its_streams_wait_until_another_agent_answers(clock, new_node, peers, re
             wait_until(lambda: metric(node, "piko_streams_cut_for_agent_total") == 1, 10 * SLOW, "the count")
     finally:
         peers.call(silent.abort())
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+@pytest.mark.parametrize("backend", ["epoll"], indirect=True)
+def test_an_agent_learns_that_the_node_of_its_data_connection_is_gone(clock, clusters, peers, transport):  # noqa: F811
+    """The agent then cuts the streams that it has there."""
+    home, other = clusters.start(2)
+    headers = [("x-piko-calls", "1"), ("User-Agent", "piko/0.12.0"), direct.OFFER]
+
+    async def mark_of(node):
+        agent = await agents.Agent.connect(node.upstream, "db", headers=headers)
+        credential = [("x-piko-credential", agent.answer["x-piko-credential"])]
+        _, writer, _, answer = await direct.upgrade(node.upstream, "/piko/v1/data/db", ["piko-direct/1"], credential)
+        writer.close()
+        await agent.close()
+        assert answer.get("x-piko-node-mark") == agent.answer["x-piko-node-mark"]
+        return answer["x-piko-node-mark"]
+
+    async def gone():
+        agent = await agents.Agent.connect(home.upstream, "db", headers=headers)
+        try:
+            call = await agent.session.open()
+            await call.write(json.dumps({"call": "nodes", "nodes": marks}).encode() + b"\n")
+            return json.loads(await call.read_until(b"\n"))["gone"]
+        finally:
+            await agent.close()
+
+    marks = [peers.call(mark_of(node)) for node in (home, other)]
+    other.kill()
+    clock.run(15, step=1)
+    wait_seen([home], {"n1": "active", "n2": "unreachable"})
+    assert peers.call(gone()) == [], "the node may still return"
+    clock.run(75, step=1)
+    wait_until(lambda: peers.call(gone()) == marks[1:], 20 * SLOW, "the forgotten node")

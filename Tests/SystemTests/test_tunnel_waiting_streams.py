@@ -137,6 +137,13 @@ def test_a_silent_agent_costs_neither_time_nor_quota(new_node, real_agent, real_
     assert staying.lives(20 * SLOW)
     assert closing.socket.recv(100) == b"last words"
 
+    def new_stream():
+        talk = Talk(forward.address)
+        return talk if talk.lives(20 * SLOW) else talk.socket.close()
+    later = wait_until(new_stream, 20 * SLOW, "a stream in the free place")
+    with later.socket, staying.socket:
+        assert is_full(), "the stream that stayed open still counts"
+
 
 def test_only_nodes_send_notices(node):
     for headers in [], [("x-piko-forward", "true")]:
