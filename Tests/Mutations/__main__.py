@@ -80,8 +80,9 @@ def check(options: argparse.Namespace) -> None:
 
 def try_switches(options: argparse.Namespace, switches: list[Switch], switch_count: int, journal: Path, deadline: float) -> None:
     groups = trials.find_groups(options.tests)
+    numbers = {switch.number for switch in switches}
     # The journal closes first. After an interrupt, it must not learn of tests that fail because their programs are gone.
-    with tempfile.TemporaryDirectory(prefix="piko-mutations-") as folder, contextlib.closing(Progress(journal, groups)) as progress:
+    with tempfile.TemporaryDirectory(prefix="piko-mutations-") as folder, contextlib.closing(Progress(journal, groups, numbers)) as progress:
         os.chmod(folder, 0o755)
         programs = OPTIMISED_PROGRAMS if options.optimised else PROGRAMS
         runners = [Runner(Path(folder, str(number)), programs, switch_count) for number in range(options.jobs)]

@@ -45,7 +45,8 @@ class Test:
 
 
 class Progress:
-    def __init__(self, journal: Path, groups: list[Group]) -> None:
+    def __init__(self, journal: Path, groups: list[Group], switches: set[int]) -> None:
+        self.switches = switches
         self.groups = {group.key: group for group in groups}
         self.recorded: set[str] = set()
         self.tests: dict[str, Test] = {}
@@ -123,6 +124,9 @@ class Progress:
 
     def _apply(self, fact: dict[str, Any]) -> None:
         if "switches" in fact:
+            # A switch that this run leaves out may have hidden the others.
+            if not self.switches.issuperset(fact["switches"]):
+                return
             for switch in fact["switches"]:
                 self.passed[switch].update(fact["passed"])
                 self.failed[switch].update(fact["failed"])

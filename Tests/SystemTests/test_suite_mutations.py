@@ -38,7 +38,7 @@ class FakeRunner:
 @pytest.fixture
 def progress(tmp_path):
     """Switch 0 affects every test, switch 1 only a broken one."""
-    progress = Progress(tmp_path / "journal", [UNIT, SYSTEM])
+    progress = Progress(tmp_path / "journal", [UNIT, SYSTEM], {0, 1})
     broken = Result("test_a.py::broken", False, 0, 0b11)
     progress.note_recording(SYSTEM, [Result(LONG, True, 60, 1), Result(SLOW, True, 5, 1), Result(QUICK, True, 0.1, 1), broken])
     progress.note_recording(UNIT, [Result(UNIT.name, True, 1, 1)])
@@ -125,7 +125,7 @@ def test_a_single_failure_catches_nothing(progress):
 @pytest.fixture
 def crowded(tmp_path):
     """Sixteen switches affect ten long tests."""
-    progress = Progress(tmp_path / "journal", [SYSTEM])
+    progress = Progress(tmp_path / "journal", [SYSTEM], set(range(16)))
     progress.note_recording(SYSTEM, [Result(f"{LONG}{number}", True, 60, 0xFFFF) for number in range(10)])
     yield progress
     progress.close()
@@ -152,16 +152,28 @@ def test_a_switch_hides_no_other_in_its_function(crowded):
     assert [number for number in range(16) if crowded.catcher(number)] == [0]
 
 
+def test_a_run_of_one_switch_repeats_the_tests_that_it_passed_beside_others(crowded, tmp_path):
+    def fails(name, on):
+        return name == f"{LONG}7" and 0 in on and 1 not in on
+
+    try_to_the_end(crowded, fails, count=16)
+    assert verdict(crowded, 0)[0] == "survived"
+    alone = Progress(tmp_path / "journal", [SYSTEM], {0})
+    try_to_the_end(alone, fails)
+    assert verdict(alone, 0)[0] == "caught"
+    alone.close()
+
+
 def test_a_later_run_goes_on_and_repeats_only_edited_tests(progress, tmp_path):
     trials.try_alone(progress, switch(), FakeRunner(lambda name, on: False))
     progress.journal.write('{"half a')
     progress.close()
-    resumed = Progress(tmp_path / "journal", [UNIT, SYSTEM])
+    resumed = Progress(tmp_path / "journal", [UNIT, SYSTEM], {0, 1})
     assert verdict(resumed, 0)[0] == "undecided"
     assert try_to_the_end(resumed, lambda name, on: False) == [[QUICK, SLOW], [LONG]]
     resumed.close()
     edited = Group(UNIT.name, "2")
-    again = Progress(tmp_path / "journal", [edited, SYSTEM])
+    again = Progress(tmp_path / "journal", [edited, SYSTEM], {0, 1})
     assert again.unrecorded() == [edited]
     again.note_recording(edited, [Result(UNIT.name, True, 1, 1)])
     assert try_to_the_end(again, lambda name, on: False) == [[UNIT.name]]
