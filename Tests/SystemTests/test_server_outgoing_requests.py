@@ -15,6 +15,7 @@ from support.certificates import certificates, make_certificate  # noqa: F401
 from support.connect_proxy import NO_ENVIRONMENT, connect_proxy  # noqa: F401
 from support.login_site import APP, UNAVAILABLE, logged_in, providers  # noqa: F401
 from support.logins import STAFF, Browser, entry, settings, verdict
+from support.ports import free_port
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 RULE = {"match": "app", "login": STAFF}
@@ -91,9 +92,9 @@ def test_a_private_ca_counts_only_for_its_provider(new_node, tunnel, providers, 
 @abilities.IPV6.needed
 @pytest.mark.parametrize(("dead", "alive"), [("127.0.0.1", "::1"), ("::1", "127.0.0.1")])
 def test_a_dead_address_is_passed_over(new_node, tunnel, providers, dead, alive):
+    port = free_port(socket.AF_INET6)
     # A listener with a full queue drops the first packet of every new connection.
-    with socket.create_server((dead, 0), family=socket.AF_INET6 if ":" in dead else socket.AF_INET, backlog=0) as hole:
-        port = hole.getsockname()[1]
+    with socket.create_server((dead, port), family=socket.AF_INET6 if ":" in dead else socket.AF_INET, backlog=0):
         provider = providers(host="localhost", address=(alive, port))
         with socket.create_connection((dead, port)):
             node = new_node(workers=1, config=with_key_set(provider))

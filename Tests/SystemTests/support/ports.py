@@ -8,18 +8,23 @@ from programs import descriptors
 held_ports = []
 
 
-def free_port():
-    """A port that is free on every address. A socket keeps it from other tests, and lets a server listen on it."""
-    holder = socket.socket()
-    holder.bind(("0.0.0.0", 0))
+def free_port(family=socket.AF_INET):
+    """A port that is free on every address. A socket keeps it from other tests, and lets a server listen on it.
+
+    With AF_INET6, that holds for both families.
+    """
+    holder = socket.socket(family)
+    if family == socket.AF_INET6:
+        holder.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+    holder.bind(("", 0))
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     held_ports.append(holder)
     # Gossip needs the number for UDP too.
-    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+    with socket.socket(family, socket.SOCK_DGRAM) as probe:
         try:
             probe.bind(holder.getsockname())
         except OSError:
-            return free_port()
+            return free_port(family)
     return holder.getsockname()[1]
 
 
