@@ -23,7 +23,6 @@ ADD_ROUTE = "ip route add default via 10.88.0.1"
 
 
 def open_talk(device):
-    wait_until(device.serves_udp, 30 * SLOW, "the routes at the other node")
     talk = device.talk()
     assert talk.lives(20 * SLOW)
     return talk

@@ -82,7 +82,6 @@ def test_a_bad_day(device):
     events = [(new_mapping,), (kill,), (small_mtu,), (unset_clock,)]
     events += scaled([(gap, chance.randint(2, 14)), (gap, chance.randint(15, 59)), (new_mapping,)], [])
     chance.shuffle(events)
-    wait_until(device.serves_udp, 30 * SLOW, "the routes at the other node")
     for event, *arguments in [(gap, scaled(60, 18)), *events]:
         took = event(device, *arguments)
         print(f"seed {SEED}: {event.__name__} {arguments}: new requests worked after {took:.1f} s")

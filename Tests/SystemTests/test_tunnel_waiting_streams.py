@@ -175,7 +175,6 @@ def test_data_connections_outlast_a_gap_that_ends_their_session(device):
 @pytest.mark.parametrize("change", ["address", "mapping"])
 def test_visitors_learn_that_a_device_has_moved(device, change):
     streams = []
-    wait_until(device.serves_udp, 30 * SLOW, "the routes at the other node")
     for _ in range(3):
         streams += [device.talk(), Download(device.entrance.proxy)]
         assert all(stream.lives(20 * SLOW) for stream in streams[-2:])

@@ -13,6 +13,7 @@ import time
 import pytest
 
 import namespaces
+from clusters import endpoints
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, Program
 from support.tcp_ports import entry, ports
@@ -189,6 +190,8 @@ class Device:
         self.boot()
         stack.callback(lambda: self.agent.kill())
         wait_until(lambda: len(self.agent.logged("^connected$")) == len(rows), 30 * SLOW, self.agent.tail)
+        # Gossip may bring the routes one by one.
+        wait_until(lambda: len(endpoints(self.entrance, self.holder.id) or {}) == len(rows), 30 * SLOW, "the routes at the other node")
 
     def boot(self, **options):
         self.agent = Program(self.host.command(BIN / "piko-agent", "agent", "start", "--config.path", self.file), "agent", **options)
