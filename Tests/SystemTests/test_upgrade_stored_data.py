@@ -58,11 +58,13 @@ def test_a_state_folder_opens(copy):
 def test_a_backup_restores(copy):
     copy.restore()
     check_server(copy)
+    copy.check_restored_events()
     copy.check_machines()
     copy.stop_servers()
 
     copy.restart_restored()
     check_server(copy)
+    copy.check_restored_events()
     copy.check_suspensions()
     copy.stop_servers()
 

@@ -7,7 +7,7 @@ import shutil
 import time
 
 from peer.http1 import wait_until
-from stored import wire
+from stored import updates, wire
 from stored.site import DEADLINE, Ports, Site
 from support.fast_clock import SECOND, WALL_LEAD, FastClock
 
@@ -35,6 +35,13 @@ def open_copy(recorded, folder, build, peers):
 def expect_all(results):
     wrong = [f"{what}: got {found!r}, expected {expected!r}" for what, found, expected in results if found != expected]
     assert not wrong, "\n".join(wrong)
+
+
+def has_fields(row, fields):
+    """A later release may list more."""
+    if not isinstance(fields, dict):
+        return row == fields
+    return isinstance(row, dict) and all(has_fields(row.get(key), value) for key, value in fields.items())
 
 
 class Copy(Site):
@@ -79,6 +86,8 @@ class Copy(Site):
         self.check_openings()
         self.check_exchanges()
         self.check_shares()
+        for fact in self.facts.get("updates", []):
+            updates.check_update(self, fact)
 
     def check_openings(self):
         """The server accepts the agent's request, still grants each of its offers, and sends it visitors."""
@@ -127,6 +136,14 @@ class Copy(Site):
         self.eventually(lambda: states("tenants", ("online", "offline")), self.facts.get("tenants", {}))
         self.eventually(lambda: {row["name"]: row["endpoint"] for row in self.listed("claims")}, self.facts.get("claims", {}))
         self.eventually(devices, sorted(self.facts.get("devices", [])))
+        for fact in self.facts.get("rows", []):
+            self.check_row(fact["listing"], fact["fields"])
+
+    def check_row(self, listing, fields):
+        def is_listed():
+            return any(has_fields(row, fields) for row in self.listed(listing))
+
+        wait_until(is_listed, DEADLINE, lambda: f"{fields} in {self.listed(listing)}", every=0.1)
 
     def check_usage(self):
         def totals(tenant):
@@ -136,11 +153,15 @@ class Copy(Site):
         for tenant, expected in self.facts.get("usage", {}).items():
             self.eventually(lambda tenant=tenant: totals(tenant), expected)
 
-    def check_events(self):
-        if recorded := self.facts.get("events"):
+    def check_events(self, only_audit=False):
+        if recorded := [event for event in self.facts.get("events", []) if event["event"] == "changed" or not only_audit]:
             listed = self.listed("events")
             missing = [event for event in recorded if event not in listed]
             assert not missing, (missing, listed)
+
+    def check_restored_events(self):
+        if self.facts.get("backup_has_audit_events"):
+            self.check_events(only_audit=True)
 
     def check_access_history(self):
         """The server's folder and its backup both have the recorded visits."""

@@ -97,6 +97,9 @@ def record_device(site, home, prefix, tenant=None):
         site.append("exchanges", {"home": home, "requests": posts, "endpoint": name, "tenant": tenant, "status": 200})
     site.append("openings", {"head": head, "granted": granted, "endpoint": name, "tenant": tenant})
     site.append("devices", name)
+    if site.since(12):
+        site.manage("fleet", "name", name, f"berlin-{prefix}", *(["--tenant-id", tenant] if tenant else []))
+        site.row("devices", name=name, alias=f"berlin-{prefix}")
     # Without its enrolment token, only the stored grant can admit the device.
     site.write(f"{home}/enrol.token", "")
     agent, fact = share(site, home, *device_words(site), *site.connect_flags(), "--enrol.token-file", "enrol.token", *flags)

@@ -63,6 +63,10 @@ class Recording(Site):
         self.append("visits", fact)
         return fact
 
+    def row(self, listing, **fields):
+        """Some row of that listing of the API must have these fields."""
+        self.append("rows", {"listing": listing, "fields": fields})
+
     def office_only(self, what, host, answer, token=None):
         self.visit(f"the office at {what}", host, answer, token, source=OFFICE)
         self.visit(f"a stranger at {what}", host, 403, token)

@@ -3,13 +3,14 @@
 from types import SimpleNamespace
 
 from peer.http1 import wait_until
-from stored import machines, wire
+from stored import machines, staff, updates, wire
 from stored.recording import OFFICE, OFFICE_ONLY
 from stored.site import DEADLINE, LOOPBACK, AnyCertificate
 from support.acme_ca import Authority, Refusal
 from support.logins import STAFF, Browser, Provider, entry
 
 CERTIFIED, RATE_LIMITED, TAPED = "shop.example.test", "blog.shared.test", "taped.shared.test"
+OPERATOR = "olga"
 
 
 def record_release(site):
@@ -112,6 +113,8 @@ def record_domain(site):
     else:
         settings["endpoints"] = shared["endpoints"]
         settings["proxy"] |= shared["proxy"]
+    if site.since(12):
+        site.environment["SUDO_USER"] = OPERATOR
     site.write("server/server.yaml", settings)
     site.admin_token = site.facts["admin_token"] = site.run("token", "create", "--key-file", "admin.key", "--sub", "ops", "--manage-fleet")
     site.start_servers("server")
@@ -131,10 +134,16 @@ def record_domain(site):
     machines.record_laptop(site, ada)
     machines.record_device(site, "device", "pump")
     machines.record_stolen_device(site, "stolen-device", "pump")
+    if site.since(12):
+        staff.record_reach_into_tenants(site)
+        staff.record_token_or_user(site, ada, provider)
+        record_rule_keys(site)
+        updates.record_update(site)
     record_certificates(site)
     if site.since(6):
         site.facts["events"] = site.api("GET", "events?limit=1000")["items"]
     if site.since(12):
+        site.facts["backup_has_audit_events"] = True
         record_visits(site, ada)
     if site.since(4):
         site.back_up()
@@ -180,7 +189,8 @@ def public_ports(site):
 def record_users(site):
     """Returns the user who does most."""
     hosts = f"{CERTIFIED},*.shared.test"
-    agent, client = site.invite("ada", "--host", hosts, "--port", site.ports.claimed)
+    limit = ["--max-endpoints", 20] if site.since(12) else []
+    agent, client = site.invite("ada", "--host", hosts, "--port", site.ports.claimed, *limit)
     site.note("users", "ada", "active")
     site.agent("a user", agent, "ada-web")
     site.agent("a user at another's name", agent, "bob-web", 401)
@@ -252,6 +262,8 @@ def record_admin_keys(site):
     site.append("admin_keys", {"key": site.manage("server", "admin-key", "billing"), "status": 200})
     site.append("admin_keys", {"key": site.manage("server", "admin-key", "former"), "status": 401})
     site.manage("server", "admin-key", "--revoke", "former")
+    if site.since(12):
+        site.row("admin-keys", name="billing", created_by=OPERATOR)
 
 
 def record_claims(site, ada):
@@ -287,6 +299,13 @@ def record_guards(site, ada, provider):
         site.manage("rules", "add", "ada-ruled", "--allow-ip", f"{OFFICE}/32")
         site.agent("the agent behind a rule", ada.agent, "ada-ruled")
         site.office_only("a rule", "ada-ruled.localhost", "ada-ruled")
+
+
+def record_rule_keys(site):
+    limits = ["--timeout", "7m", "--max-body-bytes", 4_096, "--max-request-rate", 500]
+    site.manage("rules", "add", "ada-limited", *limits, "--allow-group", "Domain Admins", "--public-path", "/healthz")
+    listed = {"timeout": "7m0s", "max_body_bytes": 4_096, "max_request_rate": 500}
+    site.row("rules", match="ada-limited", **listed, allow_group=["Domain Admins"], public_paths=["/healthz"])
 
 
 def record_certificates(site):

@@ -1,0 +1,5 @@
+- jti: "eve-34rx5y7vejagu"  # from the cluster's records
+- jti: "kim-1034wzvwm03vx"  # from the cluster's records
+- {sub: "thief", tenant: "acme"}  # from the cluster's records
+- sub: "pump-qnkvhnp7u6jestms53cb"  # from the cluster's records
+- jti: "liz-2265f9bnsv8am"  # from the cluster's records
