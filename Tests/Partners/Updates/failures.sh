@@ -77,6 +77,8 @@ on_trial() {
     order=$!
     eventually "the update '$1' is on trial" listed_as 'on trial'
     eventually 'its program runs' runs "$(stored "$digest")"
+    # The list says so from the handover on. A program that the order never reaches would wait ten minutes for it.
+    eventually 'and has the order' grep_main_process 'the update is on trial'
 }
 
 order_fails() {
@@ -260,6 +262,7 @@ part_forgeries() {
     check 'the file is deleted' test -z "$(find "$disk$state" -size +1M)"
     publish vax
     sed -i "s/-$architecture\$/-vax/" "$updates/$part-vax/update"
+    mv "$updates/$part-vax"/piko-agent-* "$updates/$part-vax/piko-agent-$(later_version 1)-linux-vax"
     sign vax
     changes_nothing 'no such architecture' "$architecture" vax
     publish earlier

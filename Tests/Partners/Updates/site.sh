@@ -55,6 +55,7 @@ start_gateway() {
 device() { inside "$device_process" "$@"; }
 show() { device systemctl show --value --property "$1" "${2:-piko-agent}"; }
 journal() { device journalctl --no-pager --all --output cat --unit piko-agent "$@"; }
+grep_main_process() { device journalctl --all --output cat "_PID=$(show MainPID)" | grep -F "$1"; }
 cable() { at_gateway ip link set "port$number" "$1"; }
 
 # with_device NUMBER PART: runs a part on a new machine. Call it in a subshell, which then has its own $work and machines.
@@ -84,6 +85,8 @@ end_part() {
     local status=$?
     set +e
     if [ "$status" != 0 ] && [ ${#booted[@]} -gt 0 ]; then journal --lines 40 | cut -c 1-300; fi
+    # A command that still waits for this device would keep the gateway from shutting down.
+    [ -z "${name:-}" ] || gateway pkill --full -- "--device $name"
     [ ${#booted[@]} = 0 ] || kill -KILL "$device_process"
     booted=()
     (exit "$status")
