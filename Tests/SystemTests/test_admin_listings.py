@@ -121,6 +121,8 @@ def test_apply_names_what_it_removes(joined):
 
 # These count the very requests that ask for them, or measure time.
 RESTLESS = ("server info", "server workers", "server status node", "server status workers", "server status cluster summary", "server diagnose")
+# docs/upgrading.md announces them.
+WITH_NEW_COLUMNS = ("users list", "fleet list", "server admin-key")
 
 
 def formats(line):
@@ -158,7 +160,7 @@ def test_scripts_get_the_same_output_as_from_the_previous_release(showcase):
         # A clock may tick between the two runs.
         wait_until(is_same, DEADLINE, lambda: f"{line} {flags}: {seen}")
 
-    for line in LISTINGS:
+    for line in [line for line in LISTINGS if line not in WITH_NEW_COLUMNS]:
         showcase.fail_requests()
         compare(line, [])
         for name in formats(line):

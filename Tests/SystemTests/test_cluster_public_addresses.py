@@ -125,6 +125,7 @@ def test_an_upgrade_does_not_cut_off_public_members(network, monkeypatch):
     first, second = map(network.machine, (PUBLIC, OTHER_PUBLIC))
     config = network.folder / "server.yaml"
     config.write_text("{}")
+    first.state.mkdir()
     with monkeypatch.context() as patch:
         patch.setattr("support.machines.BIN", built(PREVIOUS))
         first.start("--config.path", config)
