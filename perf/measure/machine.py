@@ -13,7 +13,7 @@ from .processes import Failure
 from .systems import ENVOY, find_program
 
 ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS_RELEASE = "608c2cf74014c56f91f613d554b42d1504402eb4"    # 0.11.0
+PREVIOUS_RELEASE = "6b1beebf312c3c89cdcfeedb53a5cb4a446802a4"    # 0.12.0
 PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client", "ss": "iproute2"}
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 

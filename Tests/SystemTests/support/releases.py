@@ -13,7 +13,7 @@ import pytest
 
 from programs import ROOT
 
-PREVIOUS = "608c2cf74014c56f91f613d554b42d1504402eb4"  # 0.11.0
+PREVIOUS = "6b1beebf312c3c89cdcfeedb53a5cb4a446802a4"  # 0.12.0
 
 
 def built(commit):
