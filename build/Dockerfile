@@ -81,7 +81,7 @@ COPY --from=checked /programs /usr/bin
 EXPOSE 8000 8001 8002 8003 8003/udp
 ENTRYPOINT ["piko"]
 CMD ["--help"]
-ARG VERSION=0.12.0
+ARG VERSION=0.13.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Piko" \
     org.opencontainers.image.description="A tunnelling gateway: makes services reachable that can only connect outwards." \

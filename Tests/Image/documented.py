@@ -4,7 +4,7 @@ from engine import Container, wait_until
 from machine import DEMO, DOMAIN, GREETING, IMAGE, block
 from report import expect, ok
 
-NAMED = "registry.example.com/piko:0.12.0"
+NAMED = "registry.example.com/piko:0.13.0"
 CONFIG = "grace_period: 20s\nserver: {workers: 2}\n"
 
 

@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   maxUnavailable: 1
   selector:

@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
     app.kubernetes.io/component: headless
 spec:
   clusterIP: None
@@ -41,7 +41,7 @@ metadata:
   labels:
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
     app.kubernetes.io/component: proxy
 spec:
   type: ClusterIP
@@ -61,7 +61,7 @@ metadata:
   labels:
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
     app.kubernetes.io/component: upstream
 spec:
   type: ClusterIP
@@ -81,7 +81,7 @@ metadata:
   labels:
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
     app.kubernetes.io/component: admin
 spec:
   type: ClusterIP

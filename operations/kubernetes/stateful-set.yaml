@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
   annotations:
     # What checkov asks for and is not done here, with the reason.
     checkov.io/skip1: CKV_K8S_11=A limit of CPU stops a proxy in the middle of requests; the number of workers bounds what it takes
@@ -29,7 +29,7 @@ spec:
       labels:
         app.kubernetes.io/name: piko
         app.kubernetes.io/instance: piko
-        app.kubernetes.io/version: "0.12.0"
+        app.kubernetes.io/version: "0.13.0"
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
@@ -49,7 +49,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.12.0
+          image: registry.example.com/piko:0.13.0
           imagePullPolicy: IfNotPresent
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]

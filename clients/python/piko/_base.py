@@ -7,7 +7,7 @@ import logging
 import sys
 from typing import Any
 
-VERSION = "0.12.0"
+VERSION = "0.13.0"
 PYTHON = "py" if sys.platform == "win32" else "python3"
 # Those who run the single file have no piko-py.
 PROGRAM = f"{PYTHON} piko.pyz" if "piko.pyz" in __file__ else "piko-py"

@@ -7,7 +7,7 @@ let piko: Target.Dependency = .product(name: "Piko", package: "piko")
 let package: Package = Package(
     name: "piko-examples",
     dependencies: [
-        Context.environment["PIKO_REPOSITORY"].map { .package(url: $0, from: "0.12.0") } ?? .package(name: "piko", path: "../../.."),
+        Context.environment["PIKO_REPOSITORY"].map { .package(url: $0, from: "0.13.0") } ?? .package(name: "piko", path: "../../.."),
         .package(url: "https://github.com/apple/swift-crypto.git", from: "4.0.0"),
         .package(url: "https://github.com/apple/swift-nio.git", from: "2.80.0"),
         .package(url: "https://github.com/hummingbird-project/hummingbird.git", from: "2.0.0"),

@@ -3,7 +3,7 @@ apiVersion: v2
 name: piko-agent
 description: Exposes the services of a private cluster through a Piko server.
 type: application
-version: 0.12.0
-appVersion: "0.12.0"
+version: 0.13.0
+appVersion: "0.13.0"
 kubeVersion: ">=1.25.0-0"
 keywords: [tunnel, gateway, ingress]
