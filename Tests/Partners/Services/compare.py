@@ -1,21 +1,22 @@
 """Sends the same visitors to real servers through two builds and nginx. `script/check services` runs it in a network of its own.
 
-Arguments: the folder of the programs to judge, the folder of the previous ones, and the names of servers.
+That is the case "traffic". transparency.py runs the other cases.
+Arguments: the folder of the programs to judge, the folder of the previous ones, and the names of servers and cases.
 """
 
 import collections
 import contextlib
 import signal
 import sys
-import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import transparency
 from application import EVENT, EVENTS, UNREAD
 from gateways import Nginx, Piko
 from peer.http1 import BadMessage, Connection
-from servers import DEADLINE, SERVERS, SIMPLE_SERVERS, Server
+from servers import DEADLINE, SERVERS, SIMPLE_SERVERS, SITES, Server, scratch_folder
 
 HOST = "web.example.com"
 # No site repeats a body, so an answer with this text has bytes of another request.
@@ -29,6 +30,7 @@ FLOOD = 5_000
 UNREAD_FLOOD = 2_400
 FAILURES = (OSError, EOFError, BadMessage)
 THIS, PREVIOUS = "this build", "previous"
+TRAFFIC = "traffic"
 
 
 class Visitors:
@@ -132,51 +134,83 @@ def few_local_ports():
 
 def measure(name, label, make_gateway):
     """Prints one row, and returns the visitors."""
-    with tempfile.TemporaryDirectory(prefix="piko-services-") as path:
-        folder = Path(path)
-        # Apache and nginx work as other users.
-        folder.chmod(0o755)
-        with Server(name, folder) as server, make_gateway(server, folder) as gateway:
-            visitors = Visitors(gateway.address)
-            for change in lambda: None, gateway.reload, gateway.upgrade:
-                visitors.visit_across(change)
-            if name in SIMPLE_SERVERS:
-                visitors.leave_bodies_unread()
-            if name == "forwarder":
-                with few_local_ports():
-                    visitors.flood()
-            kinds = ", ".join(f"{kind}: {count}" for kind, count in visitors.failures.items())
-            print_row(name, label, visitors.requests, visitors.failures.total(), visitors.leaks, server.connections, server.held_ports, kinds)
-            return visitors
+    with scratch_folder() as folder, Server(name, SERVERS[name], folder) as server, make_gateway(server, folder) as gateway:
+        visitors = Visitors(gateway.address)
+        for change in lambda: None, gateway.reload, gateway.upgrade:
+            visitors.visit_across(change)
+        if name in SIMPLE_SERVERS:
+            visitors.leave_bodies_unread()
+        if name == "forwarder":
+            with few_local_ports():
+                visitors.flood()
+        kinds = ", ".join(f"{kind}: {count}" for kind, count in visitors.failures.items())
+        print_row(name, label, visitors.requests, visitors.failures.total(), visitors.leaks, server.connections, server.held_ports, kinds)
+        return visitors
 
 
 def print_row(*cells):
     print("{:<17}{:<12}{:>9}{:>8}{:>7}{:>13}{:>11}  {}".format(*cells).rstrip(), flush=True)
 
 
-def main(programs, previous, *names):
-    if unknown := set(names) - set(SERVERS):
-        print(f"no server is named {', '.join(unknown)}; choose from {', '.join(SERVERS)}", file=sys.stderr)
-        return 2
-    # A shell starts its background jobs with this signal ignored.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+def compare_traffic(programs, previous, names):
+    """Returns where this build is worse than the previous one."""
     gateways = {
-        THIS: lambda *place: Piko(Path(programs), *place),
-        PREVIOUS: lambda *place: Piko(Path(previous), *place),
+        THIS: lambda *place: Piko(programs, *place),
+        PREVIOUS: lambda *place: Piko(previous, *place),
         "nginx": Nginx,
     }
-    print(f"{THIS}: {programs}\n{PREVIOUS}: {previous}\n")
+    print()
     print_row("SERVER", "GATEWAY", "REQUESTS", "FAILED", "LEAKS", "CONNECTIONS", "TIME_WAIT", "FAILURES")
     regressions = []
-    for name in names or SERVERS:
+    for name in names:
         visitors = {label: measure(name, label, gateway) for label, gateway in gateways.items()}
         failures = {label: counts.failures for label, counts in visitors.items()}
         if leaks := visitors[THIS].leaks:
             regressions.append(f"{name}: {leaks} answers had bytes of another visitor's body")
         for kind in failures[THIS] - failures[PREVIOUS]:
             regressions.append(f"{name}, {kind}: {failures[THIS][kind]} failed, and {failures[PREVIOUS][kind]} with the previous programs")
-    print("", *regressions or ["This build leaks no body, and fails no more requests than the previous one."], sep="\n")
-    return 1 if regressions else 0
+    return regressions
+
+
+def compare_cases(programs, names, cases):
+    """Returns where this build differs from a direct connection."""
+    print()
+    transparency.print_row("SERVER", "PATH", "CASE", "VERDICT", "RESULT")
+    comparisons = [transparency.compare(programs, name, cases) for name in names]
+    if reasons := sorted({reason for comparison in comparisons for reason in comparison.reasons}):
+        print("\nAccepted limits:", *reasons, sep="\n  ")
+    return [difference for comparison in comparisons for difference in comparison.differences]
+
+
+def choose(known, names):
+    """Those that are named, or all if none is."""
+    return [name for name in known if name in names] or list(known)
+
+
+def main(programs, previous, *names):
+    all_servers, all_cases = {**SERVERS, **SITES}, [TRAFFIC, *transparency.CASES]
+    if unknown := set(names) - {*all_servers, *all_cases}:
+        print(f"no server or case is named {', '.join(unknown)}; choose from {', '.join([*all_servers, *all_cases])}", file=sys.stderr)
+        return 2
+    servers, cases = choose(all_servers, names), choose(all_cases, names)
+    site_cases = [case for case in cases if case != TRAFFIC]
+    traffic_servers = [name for name in servers if name in SERVERS and TRAFFIC in cases]
+    sites = [name for name in servers if name in SITES and site_cases]
+    if not traffic_servers and not sites:
+        print("none of these servers has any of these cases; see --help", file=sys.stderr)
+        return 2
+
+    # A shell starts its background jobs with this signal ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    print(f"{THIS}: {programs}\n{PREVIOUS}: {previous}")
+    findings = []
+    if traffic_servers:
+        findings += compare_traffic(Path(programs), Path(previous), traffic_servers)
+    # These come last, because they leave this network with small socket buffers.
+    if sites:
+        findings += compare_cases(Path(programs), sites, site_cases)
+    print("", *findings or ["This build has passed."], sep="\n")
+    return 1 if findings else 0
 
 
 if __name__ == "__main__":

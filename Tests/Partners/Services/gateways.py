@@ -12,22 +12,32 @@ from support.ports import free_port
 
 
 class Piko(contextlib.ExitStack):
-    def __init__(self, programs, server, folder):
+    """A listener is its endpoint's name, its protocol, and the path in its `addr`."""
+
+    def __init__(self, programs, server, folder, listeners=(("web", "http", ""),), routes=()):
         super().__init__()
-        self.server, self.path = server, folder / "agent.yaml"
-        node = Node(workers=2, tls=True, arguments=["--proxy.access-log.disable"], command=lambda _, *words: [programs / "piko", *words])
+        self.server, self.listeners, self.path = server, listeners, folder / "agent.yaml"
+        config = json.dumps({"proxy": {"access_log": {"disable": True}, "routes": routes}})
+        node = Node(workers=2, tls=True, config=config, command=lambda _, *words: [programs / "piko", *words])
         self.callback(end, node)
         self.address = node.proxy
         self._configure("1m")
         self.agent = Program([programs / "piko", "agent", "start", "--config.path", self.path, *connect_flags(node.upstream)], "agent")
         self.callback(end, self.agent)
-        self.agent.wait_log("^connected$", DEADLINE)
+        for endpoint, _, _ in listeners:
+            self.agent.wait_log("^connected$", DEADLINE, **{"endpoint-id": endpoint})
 
     def _configure(self, timeout):
-        listener = {"endpoint_id": "web", "addr": "%s:%d" % self.server.address, "timeout": timeout, "access_log": {"disable": True}}
-        if self.server.scheme == "https":
-            listener |= {"addr": f"https://{listener['addr']}", "tls": {"insecure_skip_verify": True}}
-        self.path.write_text(json.dumps({"listeners": [listener]}))
+        listeners = []
+        for endpoint, protocol, path in self.listeners:
+            address = "%s:%d" % self.server.address
+            if protocol == "http":
+                address = f"{self.server.scheme}://{address}{path}"
+            listener = {"endpoint_id": endpoint, "protocol": protocol, "addr": address, "timeout": timeout, "access_log": {"disable": True}}
+            if self.server.scheme == "https":
+                listener["tls"] = {"insecure_skip_verify": True}
+            listeners.append(listener)
+        self.path.write_text(json.dumps({"listeners": listeners}))
 
     def _wait_for(self, message, mark):
         """Unlike `wait_log`, it goes on when the first process has ended."""

@@ -7,11 +7,12 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from application import EVENT_PAUSE, EVENTS
 from peer.http1 import wait_until
-from programs import SLOW, Program, certificate_folder, command_of, kill
+from programs import ROOT, SLOW, Program, certificate_folder, command_of, kill
 from support.ports import free_port
 
 HERE = Path(__file__).resolve().parent
@@ -99,6 +100,33 @@ SERVERS = {
 }
 
 
+def servlet(container, folder):
+    jetty = [f"jetty9-{part}" for part in ("server", "servlet", "security", "http", "io", "util")]
+    tomcat = [f"tomcat9-{part}" for part in ("catalina", "coyote", "api", "util", "util-scan", "juli", "jni")]
+    interfaces = [f"tomcat9-{part}-api" for part in ("servlet", "jaspic", "annotations")]
+    jars = ":".join(f"/usr/share/java/{name}.jar" for name in (*interfaces, *jetty, *tomcat))
+    flags = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Djava.net.preferIPv4Stack=true"]
+    return ["java", *flags, "--class-path", jars, HERE / "Sites/Site.java", container, PORT, folder]
+
+
+# These serve the site of cases.py.
+SITES = {
+    "jetty": lambda folder: servlet("jetty", folder),
+    "tomcat": lambda folder: servlet("tomcat", folder),
+    "go": lambda folder: ["env", f"GOCACHE={ROOT}/.build/go-cache", f"GOTMPDIR={folder}", "go", "run", HERE / "Sites/site.go", PORT],
+    "sanic": lambda _: [sys.executable, HERE / "Sites/sanic_site.py", PORT],
+    "node": lambda _: ["node", HERE / "Sites/site.js", PORT],
+}
+
+
+@contextlib.contextmanager
+def scratch_folder():
+    with tempfile.TemporaryDirectory(prefix="piko-services-") as path:
+        # Apache and nginx work as other users.
+        os.chmod(path, 0o755)
+        yield Path(path)
+
+
 def end(program):
     """Ends the program and all that it has started."""
     # A running parent would replace its workers.
@@ -129,12 +157,12 @@ def wait_for_port(program, port):
 class Server(contextlib.ExitStack):
     """A running server. Gateways connect to its `address`."""
 
-    def __init__(self, name, folder):
+    def __init__(self, name, command, folder):
         super().__init__()
         self._create_network()
         self.address = (self.host, PORT)
         self.scheme = "https" if name == "tls" else "http"
-        program = Program([*self.inside, *SERVERS[name](folder)], name, environment={"HOME": str(folder)})
+        self.program = program = Program([*self.inside, *command(folder)], name, environment={"HOME": str(folder)})
         self.callback(end, program)
         wait_until(lambda: sockets(self.holder.pid, LISTEN) and program.process.poll() is None, DEADLINE, program.tail)
         wait_for_port(self.holder, PORT)
