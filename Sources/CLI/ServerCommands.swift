@@ -15,7 +15,6 @@ enum ServerCommands {
             ClusterCommands.newKeys.listed(under: .rare),
             ClusterCommands.recordsKey.listed(under: .rare),
             AdminKeyCommands.ui.listed(under: .access),
-            AdminKeyCommands.page.listed(under: .rare),
             AdminKeyCommands.adminKey.listed(under: .access),
             serverCheck.listed(under: .setUp),
             serverDiagnose.listed(under: .setUp),

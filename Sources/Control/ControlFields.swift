@@ -4,7 +4,7 @@
 import PikoBase
 import PikoMemory
 
-/// The fields that this build knows. The raw value (0 to 63) is both the field's tag and its feature bit. Never reuse one, nor 47.
+/// The fields that this build knows. The raw value (0 to 63) is both the field's tag and its feature bit. Never reuse one, nor 8 or 47.
 public enum ControlField: UInt8, CaseIterable, Sendable {
     /// The feature bits of the sender (in `hello`) or of the other worker (in `sibling`).
     case features = 0
@@ -22,8 +22,6 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case agentNotice = 33
     /// In `agentLeft`: the message only names a node that the sender could not reach.
     case failedPath = 35
-    /// Never sent. The previous release gives many settings only to a worker that announces it.
-    case manySettings = 8
     /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes.
     case hostRoutes = 9
     /// In `registered`: how many other tunnels in the cluster serve the endpoint. Left out if there are none.
@@ -37,8 +35,7 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case lostInDrain = 37
     /// In `routes`: a `ListenerList`.
     case listeners = 58
-    /// In `unregister`: the number of the session, if its listener has said that it stops. A worker that knows this field also reads full
-    /// listener numbers (`AgentRegion.allowsFullListeners`).
+    /// In `unregister`: the number of the session, if its listener has said that it stops.
     case stoppedSession = 59
     /// A `LoginQuestion` or `LoginAnswer`, in `login`.
     case login = 16

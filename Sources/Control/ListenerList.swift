@@ -37,7 +37,7 @@ public struct ListenerSession: Equatable, Sendable {
     }
 
     public func hasSameListener(as other: ListenerSession) -> Bool {
-        AgentTraits.isSameListener(listener, other.listener) && (listener != 0 || agent == other.agent)
+        listener == other.listener && (listener != 0 || agent == other.agent)
     }
 
     /// `AGENT LISTENER DEPARTURE DEADLINE NODE`. Both times are 0 while the session is open.

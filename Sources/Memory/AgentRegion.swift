@@ -8,7 +8,7 @@
 // What a worker runs at each agent stands once more in words of its own, its journal. When the worker ends, the supervisor takes that off,
 // and frees the slots of the sessions that it had.
 //
-// The supervisor runs no requests, so its journal is free. It holds the listener numbers that `AgentTraits.shortForm` cuts.
+// The supervisor runs no requests, so its journal is free. It holds the listener numbers that `AgentTraits.slotForm` overwrites.
 //
 // Workers can write to this memory: a wild one can make agents seem busy or idle. Places are checked, so it leads nobody out of it.
 
@@ -60,33 +60,25 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     /// The traits that hold a number for the listener with that name.
     public static func listener(_ name: Span<UInt8>) -> AgentTraits {
         var number = max(UInt32(truncatingIfNeeded: AgentRegion.key(name)) >> listenerShift, 1)
-        if isShort(number) { number ^= 1 << 21 }
+        if isMarked(number) { number ^= 1 << 21 }
         return AgentTraits(rawValue: UInt64(number << listenerShift))
     }
 
-    // MARK: Short listener numbers
+    // MARK: Traits in a slot
 
-    /// The previous release states `checksVisitors` by setting these bits of the listener's number, which leaves it eight.
-    private static let shortMark: UInt32 = 0x3f_ff00
+    /// A slot has 32 bits for traits. It states `checksVisitors` by setting these bits of the listener's number.
+    private static let visitorsMark: UInt32 = 0x3f_ff00
 
-    private static func isShort(_ listener: UInt32) -> Bool { listener & shortMark == shortMark }
+    private static func isMarked(_ listener: UInt32) -> Bool { listener & visitorsMark == visitorsMark }
 
-    /// Whether both numbers can be one listener's. It may have had a short number before an upgrade.
-    public static func isSameListener(_ one: UInt32, _ other: UInt32) -> Bool {
-        if one == other { return true }
-        if one == 0 || other == 0 { return false }
-        return one | shortMark == other || other | shortMark == one
-    }
-
-    /// The traits as the previous release reads them.
-    var shortForm: UInt32 {
+    var slotForm: UInt32 {
         let bits = UInt32(truncatingIfNeeded: rawValue)
-        return checksVisitors ? bits | Self.shortMark << Self.listenerShift : bits
+        return checksVisitors ? bits | Self.visitorsMark << Self.listenerShift : bits
     }
 
-    init(shortForm: UInt32) {
-        let traits = AgentTraits(rawValue: UInt64(shortForm))
-        self = Self.isShort(traits.listener) ? traits.union(.checksVisitors) : traits
+    init(slotForm: UInt32) {
+        let traits = AgentTraits(rawValue: UInt64(slotForm))
+        self = Self.isMarked(traits.listener) ? traits.union(.checksVisitors) : traits
     }
 
     func with(listener: UInt32) -> AgentTraits {
@@ -186,17 +178,8 @@ public final class AgentRegion {
 
     private func home(_ key: UInt64) -> Int { Int(key >> 20) % slotCount }
 
-    /// Whether every worker and node can match the full listener number of an agent that checks visitors. The supervisor sets it.
-    public var allowsFullListeners: Bool {
-        get { unsafe region.words(from: 3, count: 1)[0].load(ordering: .relaxed) != 0 }
-        set { unsafe region.words(from: 3, count: 1)[0].store(newValue ? 1 : 0, ordering: .relaxed) }
-    }
-
     /// The traits for a new session of an agent that checks visitors.
-    public func checkingVisitors(_ offered: AgentTraits) -> AgentTraits {
-        let traits = offered.union(.checksVisitors)
-        return allowsFullListeners ? traits : AgentTraits(shortForm: traits.shortForm)
-    }
+    public func checkingVisitors(_ offered: AgentTraits) -> AgentTraits { offered.union(.checksVisitors) }
 
     /// Claims a slot for a session that the worker is about to register; `open` follows. nil: there is no room. `agent` is not 0.
     public func claim(_ key: UInt64, agent: UInt64, worker: UInt32, _ traits: AgentTraits = []) -> AgentPlace? {
@@ -211,7 +194,7 @@ public final class AgentRegion {
             if traits.checksVisitors {
                 unsafe journal(Self.supervisorSlab, slot).pointee.store(agent & ~0xffff_ffff | UInt64(traits.listener), ordering: .relaxed)
             }
-            unsafe words[Word.worker].store(UInt64(traits.union(.pending).shortForm) << 32 | UInt64(worker), ordering: .releasing)
+            unsafe words[Word.worker].store(UInt64(traits.union(.pending).slotForm) << 32 | UInt64(worker), ordering: .releasing)
             for word in Word.running...Word.sent { unsafe words[word].store(0, ordering: .relaxed) }
             _ = unsafe region.words(from: reachStart + home, count: 1)[0].max(UInt64(step + 1), ordering: .relaxed)
             unsafe words[Word.key].store(key, ordering: .releasing)
@@ -279,11 +262,9 @@ public final class AgentRegion {
     }
 
     private func traits(at place: AgentPlace) -> AgentTraits {
-        let traits = AgentTraits(shortForm: UInt32(unsafe words(place.slot)[Word.worker].load(ordering: .acquiring) >> 32))
+        let traits = AgentTraits(slotForm: UInt32(unsafe words(place.slot)[Word.worker].load(ordering: .acquiring) >> 32))
         guard traits.checksVisitors else { return traits }
         let noted = unsafe journal(Self.supervisorSlab, place.slot).pointee.load(ordering: .relaxed)
-        // A worker of the previous release notes nothing when it claims a slot.
-        guard noted >> 32 == place.agent >> 32 else { return traits }
         return traits.with(listener: UInt32(truncatingIfNeeded: noted))
     }
 

@@ -34,7 +34,7 @@ package enum SharedKeys {
 
     /// What other nodes can use of a node's settings. `host`: that node's address.
     package static func part(of values: SettingValues, host: String) -> SettingValues {
-        var shared = namingPortTenants(values.filter(contains))
+        var shared = values.filter(contains)
         for key in shared.texts.keys where key.hasSuffix(".bind_addr") {
             guard let (bound, ports) = split(shared[key]), !["", "0.0.0.0", "::", ownHost].contains(bound) else { continue }
             if bound == host {
@@ -49,16 +49,6 @@ package enum SharedKeys {
             }
         }
         return shared
-    }
-
-    /// The previous release would open private tenants at an SNI port that does not name its tenants.
-    private static func namingPortTenants(_ values: SettingValues) -> SettingValues {
-        var named = values
-        for key in values.texts.keys where key.hasSuffix(".route") && values[key] == PortRoute.sni.rawValue {
-            let tenants = key.dropLast("route".count) + "tenants"
-            if values[String(tenants)].isEmpty { named.texts[String(tenants)] = [PortTenants.public.rawValue] }
-        }
-        return named
     }
 
     /// Shared settings as the node with that address uses them.
@@ -87,10 +77,16 @@ package enum SharedKeys {
     package static func differences(own: SettingsBundle, shared: SettingsBundle) -> [String] {
         // Before `invite-node` has shared all settings, each node's file has the rest.
         let isComplete = !shared.values["server.domain"].isEmpty
-        let values = namingPortTenants(shared.values)
-        return own.values.removing(tuning).keys.filter { key in
-            (isComplete || values.texts[key] != nil) && own.values.under(key).yaml != values.under(key).yaml
+        let ownValues = withoutUsualTenants(own.values)
+        let values = withoutUsualTenants(shared.values)
+        return ownValues.removing(tuning).keys.filter { key in
+            (isComplete || values.texts[key] != nil) && ownValues.under(key).yaml != values.under(key).yaml
         }
+    }
+
+    /// A port means the same without `tenants: public`. Stored settings may have that key, although nobody wrote it.
+    private static func withoutUsualTenants(_ values: SettingValues) -> SettingValues {
+        values.filter { key in !key.hasSuffix(".tenants") || values[key] != PortTenants.public.rawValue }
     }
 
     /// The flags that a joining node needs, with this node's values.

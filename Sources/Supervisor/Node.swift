@@ -114,7 +114,7 @@ final class Node {
             parts.loop, registry: registry, agents: memory.agents, reporter: reporter, readiness: readiness, cluster: currentCluster),
         ReleaseWatch(records: parts.records) { [unowned self] in features.flatMap { $0.rollbackObstacles } },
         FormatFile(in: parts.state),
-        ImpliedGuards(lifecycle: lifecycle, guards: guards),
+        ImpliedGuards(lifecycle: lifecycle),
         tokens, keyChange, events, commands,
     ]
     private(set) lazy var tenants = TenantStore(

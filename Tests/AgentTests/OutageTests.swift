@@ -66,13 +66,6 @@ import Testing
         #expect(error.failure == .refused(status: 503))
     }
 
-    @Test func thePreviousReleaseStatesSomeCausesOnlyInWords() {
-        #expect(ConnectError(status: 503, text: "status 503: user suspended").failure == .suspended)
-        #expect(ConnectError(status: 503, text: "cannot get a token: status 503: tenant suspended").failure == .suspended)
-        #expect(ConnectError(status: 401, text: "status 401: invalid token (your invite is revoked)").isRevoked)
-        #expect(ConnectError(status: 401, text: "status 401: the device or its enrolment token is revoked").isRevoked)
-    }
-
     @Test func aDrainedNodeGetsTwoAttemptsAfterEachWait() {
         let hour = waits(.draining, for: .seconds(3_600)).map(\.wait)
         let (returns, others) = (stride(from: 0, to: hour.count, by: 2), stride(from: 21, to: hour.count, by: 2))

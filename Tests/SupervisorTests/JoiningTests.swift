@@ -54,6 +54,16 @@ import Testing
         #expect(SharedKeys.part(of: SettingValues([key: [own]]), host: "10.0.0.1")[key] == shared)
     }
 
+    @Test(arguments: [("", "public", false), ("public", "", false), ("", "all", true), ("all", "public", true)])
+    func aPortsUsualTenantsAreNoDifference(own: String, shared: String, differs: Bool) throws {
+        func bundle(_ tenants: String) throws -> SettingsBundle {
+            var texts = ["proxy.ports": [], "proxy.ports.0.bind_addr": [":8883"], "proxy.ports.0.route": ["sni"]]
+            if !tenants.isEmpty { texts["proxy.ports.0.tenants"] = [tenants] }
+            return try SettingsBundle(SettingValues(texts), files: [:])
+        }
+        #expect(try SharedKeys.differences(own: bundle(own), shared: bundle(shared)).isEmpty != differs)
+    }
+
     @Test func aNodeBehindNATListensOnItsOwnAddress() throws {
         let own = try #require(SocketAddress(text: "10.0.0.1:8003"))
         let settings = try NodeAddress("192.0.2.1", usual: own, machine: [own]).settings(nodeID: "a", proxy: ":443")

@@ -25,13 +25,6 @@ import Testing
         #expect(try ServerConfig(differing: GenerationSetup(config).differing) == config)
     }
 
-    @Test func thePreviousReleaseNumbersItsTenants() throws {
-        var config = ServerConfig()
-        config.upstream.tenants = [try tenant(isLarge: false)]
-        #expect(config.flattened.contains { $0.0.hasPrefix(PreviousRelease.tenantPrefix) })
-        #expect(try ServerConfig(differing: config.flattened).upstream.tenants == config.upstream.tenants)
-    }
-
     @Test func anUnreadableTenantIsSuspendedAndKeepsItsDomains() throws {
         var config = ServerConfig()
         config.gracePeriod = .seconds(7)

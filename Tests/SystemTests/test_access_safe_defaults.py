@@ -7,15 +7,12 @@ import signal
 import pytest
 
 from peer.http1 import Connection, wait_until
-from programs import BIN, SLOW
+from programs import SLOW
 from support.api import Api, new_key
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.ports import free_port
-from support.releases import PREVIOUS, build_of, built
 from support.reload import changed, command, configure
 from support.rules import NEAR, ask, rules
-from support.tcp_ports import entry
 from support.tenants import KEYS, folder  # noqa: F401
 
 EMPTY = "is empty; add an entry, or delete the key"
@@ -109,8 +106,6 @@ def test_apply_and_the_api_refuse_and_change_nothing(joined, tmp_path):
     assert node.apply({"proxy": {"access": {"allow": None}}}).returncode == 0
     assert "lose a guard: ada-model" in node.apply({"endpoints": [SLOW_ENTRY | {"access": EVERYONE}, GUARD]}).stdout
     assert (node.get("ada-model").status, node.get("ada-web").status) == (502, 403)
-    assert node.apply({"proxy": {"ports": [entry(free_port(), route="sni")]}}).returncode == 0
-    assert "tenants: public" in (node.state / "shared.yaml").read_text()
 
     null = '{"access": {"allow": null}}', EMPTY
     revision = api("PUT", "tenants/acme", {"access": NEAR})["revision"]
@@ -138,6 +133,7 @@ def test_a_list_in_use_gets_the_later_guard_but_cannot_change(new_node):
     assert ask(node, "ada-model").status == 403
     with Connection(node.admin) as client:
         assert b"repeat the guard" in client.request(target="/status/problems", host="127.0.0.1").body
+    assert 'Warning: endpoints.0: "ada-model"' in succeeds("server", "check", "--config.path", node.control_socket.parent / "server.yaml")
     changed(node, "reload")
     configure(node, INHERITING.replace("10m", "20m"))
     assert "server.yaml:2:5: endpoints.0" in refused_change(node, "reload")
@@ -179,66 +175,3 @@ def test_an_agents_empty_allow_list(node, program, service, endpoint, tmp_path):
     agent.kill()
     start()
     wait_until(lambda: (ask(node, endpoint).status, ask(node, f"{endpoint}-open").status) == (403, 200), DEADLINE)
-
-
-@pytest.mark.soak
-def test_a_cluster_of_the_previous_release_with_every_disliked_setting(joined, monkeypatch, tmp_path):
-    previous = built(PREVIOUS)
-    sni = {"bind_addr": f"this-node:{free_port()}", "route": "sni"}
-    with monkeypatch.context() as patch:
-        for module in "support.joined", "support.domain":
-            patch.setattr(f"{module}.BIN", previous)
-        cluster = joined(2, workers=2)
-        first, second = cluster.nodes
-        stored = {"endpoints": [SLOW_ENTRY, GUARD | {"match": "ada-*"}], "upstream": {"access": {"allow": []}}}
-        assert first.apply(stored | {"proxy": {"access": {"allow": []}, "ports": [sni | {"access": {"allow": []}}]}}).returncode == 0
-        tenant = {"domains": ["acme.test"], "access": {"allow": []}, "endpoints": [{"match": "web", "timeout": "1m"}, GUARD]}
-        Api(first.admin, new_key(first.control[1]))("PUT", "tenants/acme", tenant)
-        succeeds("server", "backup", tmp_path / "old.backup", *first.control)
-        cluster.config.write_text("admin:\n  access: {allow: []}\n")
-        assert first.run("reload").returncode == 0
-    assert first.get("ada-model").status == 502
-
-    def change(node, programs):
-        node.server.expected_errors.append("not upgraded")
-        return node.run("upgrade", "--binary", programs / "piko")
-
-    def assert_guards(node):
-        node.wait_status("ada-model", 403)
-        node.wait_status("bob-web", 502)
-
-    mistake = f"first.yaml:2:12: admin.access.allow: {EMPTY}"
-    findings = ['Warning: endpoints.0: "ada-model"', "upstream.tenants.acme.endpoints.0", "write tenants: all", "running server (0.11.0)"]
-    said = refusal(first.run("check"))
-    assert all(text in said for text in [mistake, *findings]), said
-    said = succeeds("server", "check", *second.control)
-    assert all(text in said for text in findings) and "allow: []" not in said, said
-    assert mistake in refusal(change(first, BIN))
-    assert build_of(first.server) == previous.resolve()
-
-    cluster.config.write_text("{}")
-    for node in first, second:
-        assert change(node, BIN).returncode == 0
-        assert_guards(node)
-        assert "repeat the guard" in str(node.status("problems"))
-    assert_guards(cluster.join())
-    assert first.apply({"proxy": {"timeout": "1m"}}).returncode == 0
-    succeeds("server", "backup", tmp_path / "new.backup", *first.control)
-
-    assert "tenants: public first" in refusal(change(second, previous))
-    assert first.apply({"proxy": {"ports": [sni]}}).returncode == 0
-    assert '"ada-model" (endpoints.0)' in refusal(change(second, previous))
-    assert first.apply({"endpoints": [GUARD | {"match": "ada-*"}]}).returncode == 0
-    assert "upstream.tenants.acme.endpoints.0" in refusal(change(second, previous))
-    Api(second.admin, new_key(second.control[1]))("PATCH", "tenants/acme", {"endpoints": [GUARD]})
-    assert change(second, previous).returncode == 0
-    assert_guards(second)
-
-    for name in "old.backup", "new.backup":
-        for node in cluster.running:
-            node.server.kill()
-            node.server.check_log()
-        node = cluster.machine()
-        node.start("restore", tmp_path / name, "--address", node.host, *node.flags)
-        assert_guards(node)
-        assert "acme" in succeeds("tenants", "list", *node.control)

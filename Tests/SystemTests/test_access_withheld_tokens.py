@@ -11,7 +11,6 @@ from peer import http1, http2
 from peer.agent import Recorder
 from peer.http1 import wait_until
 from peer.records import file_of, record
-from support import releases
 from support.api import Api, new_key
 from support.domain import succeeds
 from support.joined import DEADLINE, DOMAIN, JoinedCluster
@@ -321,21 +320,3 @@ def test_a_server_without_a_domain_passes_every_token_on(new_node, agent):  # no
     agent(node, "acme", Recorder(echo), name="web")
     signed = token()
     assert json.loads(ask(node, "web", headers=of("acme") + bearer(signed)).body) == [f"Bearer {signed}"]
-
-
-@pytest.mark.soak
-def test_one_upgraded_node_on_the_way_is_enough(tmp_path_factory, program, service):
-    with start_cluster(tmp_path_factory.mktemp("mixed")) as cluster:
-        new, old = cluster.nodes[0], cluster.join()
-        succeeds("server", "upgrade", "--binary", releases.built(releases.PREVIOUS) / "piko", *old.control)
-        site = Site(cluster, program, service)
-        bob, signed = site.invite("bob"), site.signed()
-        for name, home, entry in ("ada", new, old), ("cat", old, new):
-            site.home = home
-            site.share(site.invite(name), f"{name}-web")
-            site.wait_for(f"{name}-web")
-            for way in over_http1, over_http2, over_websocket:
-                assert way(entry, f"{name}-web", bearer(bob)) == way(entry, f"{name}-web", bearer(signed)) == []
-                assert way(entry, f"{name}-web", bearer("own")) == ["Bearer own"]
-        # The control: the previous release alone passes the token on.
-        assert over_http1(old, "cat-web", bearer(bob)) == [f"Bearer {bob}"]

@@ -384,7 +384,7 @@ def test_the_commands_for_users(site):
 
 
 def test_the_commands_for_tenants_work_from_another_machine(site, api, tmp_path):
-    link = succeeds("server", "page", *site.control)
+    link = succeeds("server", "ui", *site.control)
     key = re.fullmatch(rf"http://localhost:{api.address[1]}/ui/#key=(\S+)\n", link)[1]
 
     def tenants(*words):
@@ -408,7 +408,7 @@ def test_the_commands_suggest_next_steps_that_work(site, api):
     api("PUT", "tenants/hinted", {})
     assert f" --connect.url {site.url} --connect.tenant-id hinted\n" in piko("tenants", "token", "hinted", *site.control).stderr
     pod = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "POD_NAME": "piko-0"}
-    assert f"run: kubectl port-forward piko-0 {api.address[1]}\n" in piko("server", "page", *site.control, environment=pod).stderr
+    assert f"run: kubectl port-forward piko-0 {api.address[1]}\n" in piko("server", "ui", *site.control, environment=pod).stderr
 
 
 def test_calls_that_wait_for_the_supervisor_are_limited(new_node):

@@ -122,7 +122,7 @@ def test_a_key_opens_what_the_page_and_the_api_need(cluster):
 
 def test_the_link_leads_to_a_page_that_nobody_can_frame(cluster):
     node = cluster.nodes[1]
-    done = node.run("page")
+    done = node.run("ui")
     assert done.stdout.startswith(f"https://{HOST}:{cluster.port}/ui/#key=") and "ssh" not in done.stderr
     page = node.get(HOST, "/ui/")
     assert page.status == 200 and "frame-ancestors 'none'" in page.get("content-security-policy")

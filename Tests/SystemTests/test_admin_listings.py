@@ -121,12 +121,6 @@ def test_apply_names_what_it_removes(joined):
 
 # These count the very requests that ask for them, or measure time.
 RESTLESS = ("server info", "server workers", "server status node", "server status workers", "server status cluster summary", "server diagnose")
-# What the columns that docs/upgrading.md announces add to each format. They are empty in the showcase.
-NEW_COLUMNS = {
-    "users list": r"(?m) +EMAIL$",
-    "server admin-key": r"(?m) +CREATED_BY$",
-    "fleet list": r'(?m) +ALIAS +UPDATE$|(,alias,update|,,)(?=\r)|,"alias":null,"update":null|^  (alias|update): null\n',
-}
 
 
 def formats(line):
@@ -159,10 +153,7 @@ def test_scripts_get_the_same_output_as_from_the_previous_release(showcase):
                 command = [program, *showcase.words(line), *flags]
                 done = subprocess.run(command, capture_output=True, env=showcase.environment, timeout=DEADLINE)
                 assert done.stdout, done
-                text = done.stdout.decode()
-                if program == BIN / "piko" and line in NEW_COLUMNS:
-                    text = re.sub(NEW_COLUMNS[line], "", text)
-                seen.append((done.returncode, comparable(line, text)))
+                seen.append((done.returncode, comparable(line, done.stdout.decode())))
             return seen[0] == seen[1]
         # A clock may tick between the two runs.
         wait_until(is_same, DEADLINE, lambda: f"{line} {flags}: {seen}")

@@ -121,7 +121,7 @@ def test_recorded_answers_and_rights(tmp_path, program, service):
 
 LOCAL = """users invite bob --reach ada; users change bob --note n; users list; users show bob; users suspend bob; users resume bob
     users revoke bob; tenants put acme --domain acme.test; tenants put acme --note n; tenants token acme --sub a; tenants list
-    tenants revoke acme --sub a; tenants usage acme; tenants remove acme; server admin-key a; server admin-key --revoke a; server page
+    tenants revoke acme --sub a; tenants usage acme; tenants remove acme; server admin-key a; server admin-key --revoke a; server ui
     server info; server workers; server reload; server drain --off; server disconnect --sub nobody; server certificates; fleet list
     server release --host ada.test"""
 REMOTE = "server status; server status endpoints; server status problems; server status failures; server usage; fleet show ada@127.0.0.1"

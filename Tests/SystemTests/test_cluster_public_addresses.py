@@ -10,7 +10,6 @@ from peer.http1 import request, wait_until
 from programs import BIN, Program
 from support.joined import DEADLINE
 from support.machines import network  # noqa: F401
-from support.releases import PREVIOUS, built
 
 PUBLIC, OTHER_PUBLIC, THIRD_PUBLIC, PRIVATE = "11.1.0", "11.2.0", "11.3.0", "10.4.0"
 KEY = "0123456789abcdef0123456789abcdef"
@@ -120,24 +119,20 @@ def test_a_cluster_with_the_original_flags_works_behind_a_public_proxy(network, 
             each.kill()
 
 
-@pytest.mark.soak
-def test_an_upgrade_does_not_cut_off_public_members(network, monkeypatch):
+def test_an_upgrade_does_not_cut_off_public_members(network):
     first, second = map(network.machine, (PUBLIC, OTHER_PUBLIC))
     config = network.folder / "server.yaml"
-    config.write_text("{}")
+    peers = json.dumps({"cluster": {"join": [f"{second.address}:8003"], "ready_timeout": "1s"}})
+    config.write_text(peers)
     first.state.mkdir()
-    with monkeypatch.context() as patch:
-        patch.setattr("support.machines.BIN", built(PREVIOUS))
-        first.start("--config.path", config)
-        second.start("--cluster.join", first.address)
+    first.start("--config.path", config)
+    second.start("--cluster.join", first.address)
     wait_together(first, second)
-    notes = first.ask("server", "check")
-    assert "nodes at public addresses are ignored" in notes and "public addresses need an admin key" in notes, notes
+    config.write_text("{}")
     upgrade = ["server", "upgrade", "--binary", BIN / "piko", *first.control]
     done = first.piko(*upgrade)
     assert done.returncode == 1 and f"add {second.address}:8003 to cluster.join" in done.stderr, done
-    config.write_text(json.dumps({"cluster": {"join": [f"{second.address}:8003"]}}))
-    first.ask("server", "reload")
+    config.write_text(peers)
     assert first.piko(*upgrade).returncode == 0
     wait_together(first, second)
     assert first.id.encode() in second.get(f"/status/node?forward={first.id}").body

@@ -317,9 +317,7 @@ def test_visits_beside_the_previous_release_and_through_a_rollback(gateway, monk
     switch(first, BIN)
     open_session(first, ada).close()
     found = wait_visit(first, "user ada")
-    assert call(first, "GET", "visits")["missing_nodes"] == ["node1"]
-    wait_until(lambda: call(second, "GET", "users/ada")["last_seen"], DEADLINE)
-    assert "user ada" not in json.dumps(events(second))
+    wait_until(lambda: found["id"] in stored(second), DEADLINE)
     switch(first, released)
     open_session(first, ada).close()
     for node in first, second:

@@ -465,7 +465,7 @@ def test_wrong_configuration(new_node, real_agent, service, endpoint, host):
 @pytest.mark.parametrize("kind, reason", [
     ("missing", "No such file"), ("not executable", "Permission denied"), ("other format", "Exec format error"),
     ("ends", "exit code 3"), ("hangs", "took more than"), ("no worker", "No such file"), ("worker ends", "worker"),
-    ("too old", "version 0.10.0 is too old; a node can go back only to 0.11.0"),
+    ("too old", "version 0.11.0 is too old; a node can go back only to 0.12.0"),
 ])
 def test_programs_that_cannot_take_over(new_node, real_agent, service, endpoint, host, tmp_path, kind, reason, transport):
     if kind == "hangs" and transport == "direct":

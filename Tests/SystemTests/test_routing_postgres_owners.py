@@ -152,13 +152,12 @@ def test_a_flood_shares_its_surveys(site):
 
 
 @pytest.mark.soak
-def test_it_is_dropped_while_a_node_of_the_previous_release_runs(site):
+def test_a_node_of_the_previous_release_takes_part(site):
     near = site.nodes[0]
     source = "127.0.1.1"
     old = site.grow(command=lambda _, *words: [releases.built(releases.PREVIOUS) / "piko", *words])
     with site.connect(near, "sni", "db.bob.test", source):
         with site.connect(old, "sni", "db.ada.test", source):
             assert site.cancel(near, "sni", source) == site.cancel(old, "sni", source) == []
-            assert "too old" in near.wait_log(DROPPED)["err"]
-        old.stop()
-        wait_until(lambda: site.cancel(near, "sni", source) == ["db.bob.test"], 30 * SLOW, "a cluster without the old node")
+        for node in near, old:
+            wait_until(lambda node=node: site.cancel(node, "sni", source) == ["db.bob.test"], 30 * SLOW, "one owner again")

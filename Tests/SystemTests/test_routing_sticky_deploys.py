@@ -21,7 +21,7 @@ from programs import BIN, SLOW
 from support import haproxy, releases
 from support.python_client import PythonLaptop
 from support.reload import command, wait_for_generations
-from support.sticky import DEADLINE, ENDPOINT, Client, answers, clients_of, listener_notes
+from support.sticky import DEADLINE, ENDPOINT, answers, clients_of, listener_notes
 
 agent_file = agent_life.agent_file
 library = support.library.start
@@ -290,19 +290,6 @@ def test_guarded_replicas_keep_their_clients_through_an_upgrade_from_the_previou
     old = releases.built(releases.PREVIOUS)
     site = site("cookie", programs=old)
 
-    def numbers():
-        return {number for node in site.nodes for number in listener_numbers(node, node)}
-
-    def add(name, count, at=None):
-        """Two short numbers are equal once in 256 times."""
-        while True:
-            agent = site.agent(replicas.port(name), *GUARD, at=at)
-            site.wait_listeners(count)
-            if len(numbers()) == count:
-                return agent
-            assert agent.stop() == 0
-            site.wait_listeners(count - 1)
-
     def switch(node, programs):
         code, text = command(node, "upgrade", "--binary", programs / "piko")
         assert code == 0, text
@@ -314,27 +301,15 @@ def test_guarded_replicas_keep_their_clients_through_an_upgrade_from_the_previou
             site.drain(node)
             site.wait_listeners(2)
 
-    def short_numbers():
-        return sum(number.startswith("3fff") and len(number) == 6 for number in numbers())
-
-    add("a", 1)
-    add("b", 2)
+    for name in "ab":
+        site.agent(replicas.port(name), *GUARD)
+    site.wait_listeners(2)
     clients = clients_of("ab", site)
     with visiting(clients, site.front.address) as seen:
-        for node in site.nodes[:2]:
-            switch(node, BIN)
-        reconnect_all()
-        assert short_numbers() == 2
-
-        passing = add("c", 3, at=site.nodes[0])
-        newcomers = (Client(number, site.headers) for number in range(1, 200))
-        stranded = next(client for client in newcomers if client.ask(site.nodes[0].proxy) == "c")
-        assert passing.stop() == 0
-        assert answers(stranded, site.nodes) <= {"a", "b"}
-
-        switch(site.nodes[2], BIN)
-        reconnect_all()
-        assert short_numbers() == 0
+        for nodes in site.nodes[:2], site.nodes[2:]:
+            for node in nodes:
+                switch(node, BIN)
+            reconnect_all()
     assert seen == {client: [name] for client, name in clients.items()}
 
     # An agent refuses every request of a worker that does not know about its guard.

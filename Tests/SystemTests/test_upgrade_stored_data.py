@@ -29,8 +29,7 @@ def check_server(copy):
     copy.check_listings()
     copy.check_usage()
     copy.check_access_history()
-    # PIKO_BIN may name the previous release.
-    copy.check_access({} if "0.11.0" in copy.run("version") else STRICTER)
+    copy.check_access(STRICTER)
     copy.check_no_damage()
 
 

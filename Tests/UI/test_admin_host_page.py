@@ -40,7 +40,7 @@ def test_the_link_outlasts_a_reload_and_an_upgrade(pair, place):
     with Browser(f"--host-resolver-rules=MAP *.{DOMAIN} {node.host}, MAP * ~NOTFOUND", "--ignore-certificate-errors") as browser:
         # The certificate covers both hosts, so the browser may try this connection for the page.
         browser.get(f"https://site.{DOMAIN}:{pair.port}/")
-        browser.get(succeeds("server", "page", *pair.nodes[0].control).strip())
+        browser.get(succeeds("server", "ui", *pair.nodes[0].control).strip())
         wait_for_rights(browser)
         browser.complaints()
         browser.refresh()

@@ -46,7 +46,7 @@ def program() -> Iterator[Any]:
 
 
 def open_as_admin(browser: Any, node: Member) -> None:
-    browser.get(succeeds("server", "page", *node.control).strip().replace("localhost", "127.0.0.1"))
+    browser.get(succeeds("server", "ui", *node.control).strip().replace("localhost", "127.0.0.1"))
     browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "body.admin"), "the right to change")
 
 

@@ -33,7 +33,7 @@ def node(gateway, browser):
     config.write_text(json.dumps({"login": login, "fleet": {"key_file": [f"{gateway.folder}/fleet.key"]}}))
     one = gateway.add("--config.path", config)
     call(one, "PUT", "tenants/acme", {"domains": ["acme.localhost"]})
-    link = succeeds("server", "page", *one.control, environment={"SUDO_USER": "dave"})
+    link = succeeds("server", "ui", *one.control, environment={"SUDO_USER": "dave"})
     browser.get(link.strip().replace("localhost", "127.0.0.1"))
     browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "body.admin"), "the right to change")
     yield one

@@ -40,9 +40,6 @@ private func session(_ number: UInt64, _ listener: UInt32, at node: String?, has
         Row(name: "until its deadline", sessions: [other, ownLeft], milliseconds: 2_000, wanted: .use(other)),
         Row(name: "unless there is no room", sessions: [other, ownLeft], mayWait: false, wanted: .use(other)),
         Row(name: "a listener that is back", sessions: [other, ownAgain, ownLeft], wanted: .use(ownAgain)),
-        Row(
-            name: "a cookie with a short number of 0.11.0", sessions: [other, ownAgain], affinity: .agent(session: 1, listener: 0x3f_ff07),
-            wanted: .use(ownAgain)),
         Row(name: "a missing session is awaited", sessions: [other, own], states: [1: .missing], wanted: .wait(own)),
         Row(name: "a doubtful node is tried", sessions: [other, own], states: [1: .suspect], wanted: .use(own)),
         Row(name: "after the listener's other node", sessions: [own, ownAgain], states: [1: .suspect], wanted: .use(ownAgain)),

@@ -99,7 +99,7 @@ export function api(method, path, body, headers = {}) {
   return send(`../api/v1/${path}`, API_PATIENCE, { method, headers, body: body ? JSON.stringify(body) : null });
 }
 
-/** Moves the key of `piko server page` from the address bar into memory. Returns whether there was one. */
+/** Moves the key of `piko server ui` from the address bar into memory. Returns whether there was one. */
 export function takeKey() {
   if (!location.hash.startsWith("#key=")) return false;
   session.token = location.hash.slice("#key=".length);

@@ -27,15 +27,8 @@ enum AdminKeyCommands {
         "The link holds an admin key, so keep it private. piko server admin-key --revoke page revokes all such links.",
         flags: [ManageCommand.expires("link", "8h")], isLocal: true, ExampleSpec("piko server ui", "Get a link for today's work:"))
 
-    static let page: CommandSpec = {
-        var spec = ui
-        spec.name = "page"
-        spec.summary = "Another name for piko server ui."
-        return spec
-    }()
-
     static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
-        if [ui.name, page.name].contains(command.verb) { return try link(command) }
+        if command.verb == ui.name { return try link(command) }
         let (path, revokes) = (command.path(in: "admin-keys"), try command.value("revoke") ?? false)
         if revokes {
             if command.name.isEmpty { throw CommandFailure("piko: --revoke needs a NAME; list the keys with piko server admin-key") }

@@ -25,7 +25,7 @@ public enum Command: Equatable, Sendable {
     /// `piko server invite NAME`
     case serverInvite
     case serverInviteNode, serverJoin, serverApply, serverNewKeys, serverRecordsKey, serverBackup, serverRestore
-    /// `piko users …`, `piko tenants …`, `piko server admin-key` and `piko server page`
+    /// `piko users …`, `piko tenants …`, `piko server admin-key` and `piko server ui`
     case manage
     /// `piko login URL`
     case login

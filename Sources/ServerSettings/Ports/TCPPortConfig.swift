@@ -72,9 +72,6 @@ public struct TCPPortConfig: Equatable, Sendable {
 
     public init() {}
 
-    /// Whether it is an SNI port that does not say whose endpoints it reaches.
-    package var lacksTenants: Bool { route == .sni && tenants == .unset }
-
     /// Whether the port may lead to the tenant's endpoints.
     package func admits(_ tenant: TenantAccess) -> Bool { route != .sni || tenants == .all || tenant.isPublic }
 

@@ -81,20 +81,16 @@ public struct GuardList: Equatable, Sendable {
             lines += list.options.map { "option \($0.rawValue)" }
             if let affinity = list.affinity { lines.append("affinity \(affinity.rawValue)") }
             if let timeout = list.preferences.timeout { lines.append("timeout \(timeout.settingText)") }
-            lines += list.entries.flatMap(Self.lines(ofEntry:))
+            lines += list.entries.map(Self.line(ofEntry:))
         }
         if changed.endIndex < lists.count { lines.append("keep-last \(lists.count - changed.endIndex)") }
         return lines + ["end"]
     }
 
-    /// A worker that skips the line "or-user" still admits tokens. It would take an unknown value for a closed endpoint.
-    private static func lines(ofEntry rule: EndpointRule) -> [String] {
-        guard rule.restricts else { return ["except \(PercentText.encode(rule.match, keeping: "/*"))"] }
-        var stricter = rule
-        if rule.acceptsUsers { stricter.token = EndpointRule.required }
-        let text = stricter.settingText
-        guard text.utf8.count <= lineBytesMax else { return ["guard \(entry(text).settingText)"] }
-        return ["guard \(text)"] + (rule.acceptsUsers ? ["or-user"] : [])
+    private static func line(ofEntry rule: EndpointRule) -> String {
+        guard rule.restricts else { return "except \(PercentText.encode(rule.match, keeping: "/*"))" }
+        let text = rule.settingText
+        return "guard \(text.utf8.count <= lineBytesMax ? text : entry(text).settingText)"
     }
 
     /// Collects such lines.
@@ -119,6 +115,7 @@ public struct GuardList: Equatable, Sendable {
             case "affinity" where !lists.isEmpty: lists[lists.count - 1].preferences.affinity = AffinityChoice(rawValue: words[1])
             case "timeout" where !lists.isEmpty: lists[lists.count - 1].preferences.timeout = try? Duration(settingText: words[1])
             case "or-user" where lists.last?.entries.last?.requiresToken == true:
+                // Only the previous release writes this line, after a rollback.
                 let last = lists[lists.count - 1].entries.count - 1
                 lists[lists.count - 1].entries[last].token = EndpointRule.orUser
             case "list": lists.append(GuardList([], from: Source(rawValue: words[1]) ?? .rule, tenant: words[2].isEmpty ? nil : words[2]))

@@ -1,7 +1,7 @@
 // An entry of `endpoints` without a guard is no exception to a later guard: its endpoints get that guard too (`RuleList`).
 // The same holds for an entry that only bans addresses.
 //
-// The previous release serves those endpoints in public. So a list may keep such an entry, but no change may bring one or leave one in.
+// Its author may have meant an exception. So a list may keep such an entry, but no change may bring one or leave one in.
 
 package import PikoConfig
 

@@ -27,7 +27,7 @@ public enum LostGuards {
         return lost.sorted()
     }
 
-    /// The entries that spare their endpoints the guard of a later entry, at least on a node of the previous release.
+    /// The entries that are looser than a later guard of their endpoints.
     static func exemptions(in rules: [EndpointRule]) -> [EndpointRule] {
         let patterns = rules.map { EndpointPattern($0.match) }
         let guards = rules.indices.filter { rules[$0].isGuard }

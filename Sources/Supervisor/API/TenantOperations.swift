@@ -241,9 +241,6 @@ struct TenantOperations: OperationSource {
         var plan = Plan(tenant: tenant, result: try store.stored.check(config, in: store.intended))
         let former = isNew ? file : try? old.config()
         try owners.check(config, replacing: former, among: plan.result.owners)
-        if PreviousRelease.cannotRead(config.endpoints), config.endpoints != former?.endpoints {
-            try records.roster.requireOwnRelease(for: "endpoints")
-        }
         try Self.refuseOpenings(tenant, config, after: old, formerRules: former?.endpoints ?? [])
         if isNew {
             plan.changes = [tenant.copy] + TenantIdentities.arrival(of: config, in: records.map)

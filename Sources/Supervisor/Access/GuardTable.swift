@@ -158,20 +158,6 @@ final class GuardTable: NodeFeature {
         }
     }
 
-    var rollbackObstacles: [RollbackObstacle] {
-        var found: [RollbackObstacle] = []
-        for rule in parts.records.records(of: .rule).flatMap({ Self.rules(in: $0) }).map(\.rule) {
-            guard let field = PreviousRelease.unknownField(ofAdded: rule) else { continue }
-            found.append(RollbackObstacle(fault: "mishandles \(field) in the rule for \"\(rule.match)\""))
-            break
-        }
-        let isShared = settings.map { PreviousRelease.cannotRead($0.bundle.values) } ?? false
-        if isShared || PreviousRelease.cannotRead(lifecycle.setup.config) {
-            found.append(RollbackObstacle(fault: "can't read token: or_user in endpoints", cure: "write token: required"))
-        }
-        return found
-    }
-
     func objection(toProgram report: JSONValue) -> String? {
         // The next program would serve until it has tried the settings itself.
         guard lists.contains(Self.closure), let failure = shared.failure else { return nil }

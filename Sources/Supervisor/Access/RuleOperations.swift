@@ -125,7 +125,6 @@ struct RuleOperations: OperationSource {
 
     private func changes(storing added: AddedRule, at key: RecordKey, isNew: Bool) throws(Refusal) -> [RecordChange] {
         if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
-        if let field = PreviousRelease.unknownField(ofAdded: added.rule) { try records.roster.requireOwnRelease(for: field) }
         guard !isNew || records.map.count(of: .rule) < Self.countMax else {
             throw Refusal(.conflict, "there are \(Self.countMax) rules already; merge some with *")
         }

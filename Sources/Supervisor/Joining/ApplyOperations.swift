@@ -95,7 +95,6 @@ struct ApplyOperations: OperationSource {
         }
         let bundle = try SettingsBundle(values, files: before.files.merging(given.files) { $1 })
         try SharedKeys.checkSize(bundle)
-        if PreviousRelease.cannotRead(part) { try parts.records.roster.requireOwnRelease(forSetting: "endpoints") }
         let setup = try editor.check(bundle)
         let config = setup.config
         try Self.refuseInheritedGuards(values, after: before.values, hasDomain: !config.server.domain.isEmpty)

@@ -127,8 +127,7 @@ final class SharedSettings: NodeFeature {
     /// Concurrent writes leave a base that lacks one of them.
     private func repairBase() {
         guard parts.records.progress != .catchingUp, let recorded else { return }
-        let keepsForm = !recorded.hasBarrier || PreviousRelease.restoresBarrier(in: parts.records.map)
-        if recorded.isBaseCurrent, keepsForm { return }
+        if recorded.isBaseCurrent, !recorded.hasBarrier { return }
         if let changes = try? changes(for: [:]) { parts.records.write(changes, isBestEffort: true) }
     }
 

@@ -8,7 +8,7 @@ internal import PikoText
 
 extension ReleaseNumber {
     /// This program's version in gossip. A note would not do, because notes outlast a rollback.
-    static let announcedVersion = ([BuildInfo.version, "r\(own.value)"] + PreviousRelease.expectedMarks).joined(separator: "+")
+    static let announcedVersion = "\(BuildInfo.version)+r\(own.value)"
 
     /// A node's version is empty for a moment after it appears. It counts as current until then.
     init(announced version: String) {
@@ -16,10 +16,8 @@ extension ReleaseNumber {
         let numbers = marks.compactMap { $0.first == "r" ? Int($0.dropFirst()) : nil }
         if let number = numbers.first {
             self.init(number)
-        } else if version.isEmpty {
-            self = .own
         } else {
-            self = marks.contains(Substring(PreviousRelease.mark)) ? .previous : .oldest
+            self = version.isEmpty ? .own : .oldest
         }
     }
 }
@@ -50,13 +48,12 @@ struct TrialReport {
     let json: JSONValue
 
     static var own: JSONValue {
-        let flags = (["ok"] + PreviousRelease.expectedFlags).map { JSONMember($0, .bool(true)) }
         let release = JSONMember("release", .integer(Int64(ReleaseNumber.own.value)))
-        return .object(flags + [release, JSONMember("version", .string(BuildInfo.version))])
+        return .object([JSONMember("ok", .bool(true)), release, JSONMember("version", .string(BuildInfo.version))])
     }
 
     var release: ReleaseNumber {
-        if let number = json["release"]?.integer { return ReleaseNumber(Int(clamping: number)) }
-        return json[PreviousRelease.mark] == .bool(true) ? .previous : .oldest
+        guard let number = json["release"]?.integer else { return .oldest }
+        return ReleaseNumber(Int(clamping: number))
     }
 }

@@ -267,9 +267,6 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     private func checkGrants(_ change: UserChange, of user: User) throws(Refusal) {
         let newReach = Set(change.reach ?? []).subtracting(user.reach).sorted()
-        if let field = PreviousRelease.unknownField(ofUserWithEmail: change.newEmail(for: user) ?? "", reach: newReach) {
-            try parts.records.roster.requireOwnRelease(for: field)
-        }
         try checkTenants(in: newReach)
         if let address = change.newEmail(for: user), let other = table.index.holder(ofEmail: address, besides: user) {
             throw Refusal(.conflict, field: "email", "\(other.name) has the address \(address); take it from that user first")

@@ -126,9 +126,6 @@ final class OwnerTable: NodeFeature {
             revocationsChanged(changes.revocations)
         }
         send(changes.endedSessions.map { .sessionsEnded($0.email, until: $0.until) }, to: processes.workers)
-        for process in processes.workers where PreviousRelease.isWorker(process.link.features) {
-            send(changes.endedSessions.compactMap { PreviousRelease.update(endingSessionsOf: $0.email) }, to: [process])
-        }
         if !changes.users.isEmpty { closeNamesToFleets() }
         FeatureUpdate.users(update(changes.users)).send(to: processes.workers.map(\.link))
         send(changes.fleets.map { .fleet($0, isPresent: index.fleets.contains($0)) }, to: processes.workers)
@@ -200,14 +197,6 @@ final class OwnerTable: NodeFeature {
         contestedHosts = hosts
         let all = conflicts.values.sorted { $0.text < $1.text } + hosts.map { Problem(.configuration, .warning, since: started, $0) }
         return Array(all.prefix(Self.conflictsListedMax))
-    }
-
-    var rollbackObstacles: [RollbackObstacle] {
-        for user in index.sortedUsers {
-            guard let field = PreviousRelease.unknownField(ofUserWithEmail: user.email, reach: user.reach) else { continue }
-            return [RollbackObstacle(fault: "mishandles the \(field) of the user \(user.name)", cure: "remove it with piko users change")]
-        }
-        return []
     }
 
     /// Throws if a reload would give a user's name to another owner.

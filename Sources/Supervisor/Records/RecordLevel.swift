@@ -10,7 +10,7 @@ enum RecordLevel: UInt64, CaseIterable, Comparable {
     case others
     /// A record that keeps somebody out, or once did.
     case guards
-    /// Only announced: the node has guards, and has been in a cluster. The previous release reads it as `guards`.
+    /// Only announced: the node has guards, and has been in a cluster.
     case clusterGuards
 
     /// A level of a later version counts as the highest.

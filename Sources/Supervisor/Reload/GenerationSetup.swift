@@ -83,21 +83,19 @@ extension ServerConfig {
 
     /// Reads what `GenerationSetup.differing` returned, possibly in another version.
     init(differing pairs: [(String, String)]) throws(ConfigError) {
-        let numberedPrefix = PreviousRelease.tenantPrefix
-        try self.init(flattened: Self.understood(pairs.filter { !$0.0.hasPrefix(numberedPrefix) }))
-        let numbered = Self.tenants(in: pairs, prefix: numberedPrefix) { $0.drop { $0 != "." }.dropFirst() }
-        let packed = Self.tenants(in: pairs, prefix: Self.packedPrefix) { $0 }.map(TenantConfig.unpacked)
+        try self.init(flattened: Self.understood(pairs))
+        let tenants = Self.packedTenants(in: pairs).map(TenantConfig.unpacked)
         // The tenants were checked against each other before. One that can't be read is closed until it is read from its file again.
-        upstream.tenants = (numbered + packed).map { pairs in
+        upstream.tenants = tenants.map { pairs in
             (try? TenantConfig(flattened: TenantConfig.understood(pairs))) ?? TenantConfig(unreadable: pairs[0].1, pairs)
         }
     }
 
-    /// The settings of each tenant whose keys have the prefix. Its name comes first. `path` finds the tenant's key in what follows.
-    private static func tenants(in pairs: [(String, String)], prefix: String, path: (Substring) -> Substring) -> [[(String, String)]] {
+    /// The settings of each tenant. Its name comes first.
+    private static func packedTenants(in pairs: [(String, String)]) -> [[(String, String)]] {
         var tenants: [[(String, String)]] = []
-        for (key, value) in pairs where key.hasPrefix(prefix) {
-            let path = String(path(key.dropFirst(prefix.count)))
+        for (key, value) in pairs where key.hasPrefix(packedPrefix) {
+            let path = String(key.dropFirst(packedPrefix.count))
             if path == "id" { tenants.append([]) }
             if !tenants.isEmpty { tenants[tenants.count - 1].append((path, value)) }
         }

@@ -113,9 +113,6 @@ final class Reloader {
             try owners.check(config)
             if !followsCluster { try AppliedGuards.check(config, stateFolder: config.stateFolder) }
             if !followsCluster { try refuseInheritedGuards(config) }
-            if !followsCluster, PreviousRelease.cannotRead(config), !PreviousRelease.cannotRead(lifecycle.setup.config) {
-                try parts.records.roster.requireOwnRelease(forSetting: "endpoints")
-            }
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, movesGossip: movesGossip, done)
         } catch {

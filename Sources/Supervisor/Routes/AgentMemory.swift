@@ -39,8 +39,6 @@ final class AgentMemory {
         return region.places(of: AgentRegion.key(name.span)).compactMap { place in region.load(place).map { (place.agent, $0.traits) } }
     }
 
-    func allowFullListeners(_ isAllowed: Bool) { region.allowsFullListeners = isAllowed }
-
     /// A worker has ended: what it ran is over, and its sessions are gone.
     func clear(slab: Int, worker: UInt32) { region.clear(slab: slab, worker: worker) }
 }

@@ -54,7 +54,6 @@ final class ListenerNotes: NodeFeature {
     /// The notes stay published during an upgrade, so that no client moves. Those of ended sessions go now.
     func start() {
         configurationChanged()
-        reviewListenerNumbers()
         for case .stopped(let note) in cluster()?.ownNotes ?? [] { cluster()?.publish(.stopped(note), isPresent: false) }
         for case .listener(let note) in cluster()?.ownNotes ?? [] {
             let isOpen = sessions.open(of: note.endpoint.text, at: nil).contains(Self.session(of: note, at: nil))
@@ -94,20 +93,7 @@ final class ListenerNotes: NodeFeature {
         read(endpoint)
     }
 
-    func workerJoined(_ process: WorkerProcess) { reviewListenerNumbers() }
-
-    func workerEnded(_ worker: UInt32) {
-        reviewListenerNumbers()
-        if settings.isUsed { readAll() }
-    }
-
-    /// A worker or node of the previous release would take a listener's full number for another listener's, and move its clients.
-    private func reviewListenerNumbers() {
-        let workers = registry.processes.workers.filter(\.isLinked)
-        let hasPreviousWorker = workers.contains { PreviousRelease.isWorker($0.link.features) }
-        let hasPreviousNode = (cluster()?.known ?? [:]).values.contains { $0.release < .own }
-        agents.allowFullListeners(!hasPreviousWorker && !hasPreviousNode)
-    }
+    func workerEnded(_ worker: UInt32) { if settings.isUsed { readAll() } }
 
     /// The other nodes hear of the stop first, so that they never begin to wait.
     private func sessionStopped(_ agent: UInt64, of endpoint: String) {
@@ -166,8 +152,7 @@ final class ListenerNotes: NodeFeature {
         case .note(.stopped(let note), let node, isPresent: true):
             change(note.endpoint.text) { $0.removeStopped(Self.session(of: note, at: node), of: note.endpoint.text) }
         case .nodeGone(let node): forget(node)
-        case .membersChanged: reviewListenerNumbers()
-        case .note: break
+        case .membersChanged, .note: break
         }
     }
 

@@ -77,8 +77,7 @@ final class PostgresSurvey {
         guard PostgresClient(question: question) != nil else { return done(.failure(.failed("the question is malformed"))) }
         let workers = processes.workers.filter(\.isLinked)
         inquiries.askAnew(question, workers) { [count = workers.count] answer in
-            guard answer.isWhole else { return done(.failure(.failed("a worker did not answer"))) }
-            guard answer.contributors.count == count else { return done(.failure(.failed("a worker of the previous release still runs"))) }
+            guard answer.isWhole, answer.contributors.count == count else { return done(.failure(.failed("a worker did not answer"))) }
             let text = Array("[".utf8) + answer.elements + Array("]".utf8)
             let lists = (try? JSONValue.parse(text.span))?.array
             done(lists.map { .success(Set($0.flatMap(\.allStrings))) } ?? .failure(.failed("a worker's answer is malformed")))

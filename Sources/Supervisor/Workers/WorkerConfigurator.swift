@@ -68,7 +68,7 @@ final class WorkerConfigurator {
     }
 
     private func send(_ tenant: TenantConfig, _ packed: [(String, String)], to process: WorkerProcess) {
-        process.link.send(PreviousRelease.readable(tenant.message(packed: packed), by: process.link.features))
+        process.link.send(tenant.message(packed: packed))
         noteSent("tenant \(tenant.id)", tenant.flattened, to: process)
     }
 
@@ -100,7 +100,7 @@ final class WorkerConfigurator {
         WorkerSetup(
             index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
             nodeStart: identity.started, directKey: identity.directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys,
-            settings: PreviousRelease.readable(setup.settings, by: process.link.features))
+            settings: setup.settings)
     }
 
     /// Sends the changes. They take effect together, with the final `apply`.

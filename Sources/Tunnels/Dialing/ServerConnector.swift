@@ -23,7 +23,6 @@ package struct ConnectError: Error, CustomStringConvertible {
 
 extension ConnectError {
     package init(status: Int?, text: String, isForeign: Bool = false, cause: FailureCause? = nil) {
-        let cause = cause ?? PreviousRelease.cause(ofRefusal: text, status: status)
         self.init(status: status, description: text, isForeign: isForeign, cause: cause)
     }
 }

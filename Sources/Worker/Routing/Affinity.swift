@@ -17,7 +17,7 @@ enum Affinity: Equatable, Sendable {
         case .none: return 0
         case .agent(let session, let named):
             if UInt32(agent >> 32) == session { return 2 }
-            return listener != 0 && AgentTraits.isSameListener(listener, named) ? 1 : 0
+            return listener != 0 && listener == named ? 1 : 0
         case .client(let client):
             return RendezvousHash.weight(client: client, candidate: listener == 0 ? agent : UInt64(listener))
         }

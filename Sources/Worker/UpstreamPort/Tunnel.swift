@@ -133,7 +133,7 @@ final class Tunnel: MuxSessionDelegate {
     }
 
     /// Whether that listener has opened it. 0 stands for an unknown one.
-    func belongs(to listener: UInt32) -> Bool { listener != 0 && AgentTraits.isSameListener(traits.listener, listener) }
+    func belongs(to listener: UInt32) -> Bool { listener != 0 && traits.listener == listener }
 
     /// Whether its token's key has been removed.
     var lacksKey: Bool { removal != nil }

@@ -14,7 +14,7 @@ prepare_playbook() {
     tar -czf "$work/release/piko-ansible-0.tar.gz" -C operations ansible
     (cd "$work/release" && tar -xzf piko-ansible-*.tar.gz && cd ansible && (umask 077; openssl rand -base64 32 >.fleet.key))
     # An inventory of an earlier release replaces the sample.
-    [ -z "${1:-}" ] || { cp "$1" "$folder/inventory.yaml"; cp "$folder/.fleet.key" "$folder/fleet.key"; }
+    [ -z "${1:-}" ] || cp "$1" "$folder/inventory.yaml"
     edit "s|\[--acme.accept-terms\]|[$(IFS=,; echo "${flags[*]}")]|"
     for n in 1 2 3 4; do printf 'Host gateway-%s.example.com\nHostName 10.77.0.%s\n' "$n" "$n"; done >"$work/ssh_config"
     printf '%s\n' 'Host pump-1.example.com' 'HostName 10.77.0.9' 'Host wiki-1.example.com' 'HostName 10.77.0.8' \
@@ -205,7 +205,9 @@ repair() {
     check_stranger
 }
 
-# Packages of 0.11.0, in $work/earlier/packages.
+earlier_version=$(sed -n 's/.*previousVersion = "\(.*\)"/\1/p' Sources/Base/BuildInfo.swift)
+
+# Packages of the previous release, in $work/earlier/packages.
 build_earlier_packages() {
     local python=(env PYTHONPATH=Tests/SystemTests "$tools/bin/python" -B) commit programs
     commit=$("${python[@]}" -c 'from support import releases; print(releases.PREVIOUS)')
@@ -213,22 +215,22 @@ build_earlier_packages() {
     add_runtime "$programs"
     mkdir "$work/earlier"
     git archive "$commit" | tar -x -C "$work/earlier"
-    check 'the packages of 0.11.0 are built' \
-        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version 0.11.0-1
+    check "the packages of $earlier_version are built" \
+        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version "$earlier_version-1"
 }
 
 # As the guides for a cluster and a fleet did it.
 build_earlier_cluster() {
     local n
     for n in 1 2 3 9; do cp "$work"/earlier/packages/piko-{server,agent}_* "${disk[$n]}/root"; done
-    for n in 1 2 3; do check "node $n has 0.11.0" on "$n" sh -c 'dpkg --install /root/*.deb'; done
+    for n in 1 2 3; do check "node $n has $earlier_version" on "$n" sh -c 'dpkg --install /root/*.deb'; done
     check 'the first serves' on 1 piko server setup --domain "$domain" "${flags[@]}"
     for n in 2 3; do check "node $n joins" on "$n" sh -c "$(on 1 piko server invite-node 2>/dev/null) ${flags[*]}"; done
     check 'it has a rule' on 1 piko rules add 'pump-*' --require-token --without-tenant
-    cp "$folder/fleet.key" "${disk[1]}/root"
+    cp "$folder/.fleet.key" "${disk[1]}/root/fleet.key"
     check 'and a fleet' on 1 piko server apply - <<<'fleet: {key_file: [/root/fleet.key]}'
     edit 's/^      fleet:/&\n        key_file: null/'
-    check 'the device has 0.11.0' on 9 sh -c 'dpkg --install /root/piko-agent_*.deb'
+    check "the device has $earlier_version" on 9 sh -c 'dpkg --install /root/piko-agent_*.deb'
     on 1 piko fleet key --prefix pump | on 9 install -g piko-agent -m 0640 /dev/stdin /etc/piko/enrol.token
     printf '%s\n' "connect: {url: 'https://$domain'}" 'enrol: {token_file: /etc/piko/enrol.token}' 'state_dir: /var/lib/piko-agent' \
         'listeners: [{endpoint_id: "{device}", addr: 3000}]' >"${disk[9]}/etc/piko/agent.yaml"
@@ -261,7 +263,7 @@ check_load() {
 
 # is_upgraded N: whether the node runs the program of this build's package.
 is_upgraded() {
-    on "$1" dpkg-query --show piko-server | grep -qvF 0.11.0-1 &&
+    on "$1" dpkg-query --show piko-server | grep -qvF "$earlier_version-1" &&
         on "$1" sh -c '[ "/proc/$(systemctl show --property MainPID --value piko-server)/exe" -ef /usr/lib/piko/piko-supervisor ]'
 }
 
@@ -280,9 +282,10 @@ upgrade() {
     cp -p "${disk[2]}/etc/piko/server.yaml" "$work/server.yaml"
     echo 'mistyped: true' >>"${disk[2]}/etc/piko/server.yaml"
     refused 'the run stops at a node that refuses the upgrade, and says why' mistyped play
-    eventually 'only the first node has the new version' has_versions "$version" 0.11.0 0.11.0
+    eventually 'only the first node has the new version' has_versions "$version" "$earlier_version" "$earlier_version"
     check 'it runs the new program' is_upgraded 1
-    check 'the later machines are untouched' test "$(for n in 3 9; do on "$n" dpkg-query --show piko-agent; done | grep -cF 0.11.0-1)" = 2
+    check 'the later machines are untouched' \
+        test "$(for n in 3 9; do on "$n" dpkg-query --show piko-agent; done | grep -cF "$earlier_version-1")" = 2
 
     cp -p "$work/server.yaml" "${disk[2]}/etc/piko/server.yaml"
     add_setting 'proxy: {timeout: 77s}'

@@ -25,7 +25,7 @@ part_stop() {
     local share=(piko-agent service install http share 10.78.0.1:3000 --connect.url "https://$domain" --connect.token-file /root/token)
     check 'an installed share' device "${share[@]}"
     restart_lets_a_request_finish piko-share-share
-    check 'its unit loses ExecStop, as those of the previous release' sed -i /^ExecStop=/d "$disk/etc/systemd/system/piko-share-share.service"
+    check 'its unit loses ExecStop, as those of early releases' sed -i /^ExecStop=/d "$disk/etc/systemd/system/piko-share-share.service"
     device systemctl daemon-reload
     restart_lets_a_request_finish piko-share-share
     check 'it still counts as the same share' device "${share[@]}"
@@ -280,7 +280,7 @@ part_disks() {
     publish good
     drop_in RuntimeDirectory=
     start_afresh
-    eventually 'an agent without a runtime folder, as after an upgrade from the previous release' reachable
+    eventually 'an agent without a runtime folder, as after an upgrade from an early release' reachable
     changes_nothing 'refuses, and asks for a restart' restart good
     drop_in
 

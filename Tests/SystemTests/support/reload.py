@@ -78,7 +78,6 @@ def broken_programs(folder, kind):
         }}""")
     elif kind == "too old":
         # A trial run writes its report to descriptor 5.
-        flags = dict.fromkeys(["ok", "ports", "records", "guards", "access", "hosting", "disks", "unattended"], True)
-        report = json.dumps({**flags, "version": "0.10.0"})
+        report = json.dumps({"ok": True, "version": "0.11.0"})
         compiled(supervisor, f"int main(void) {{ return write(5, {json.dumps(report)}, {len(report)}) < 0; }}")
     return folder / "piko"

@@ -28,7 +28,7 @@ upgrade() {
     old=$(show MainPID)
     said=$(piko-agent agent upgrade "$old" 2>&1) && return
     case $said in
-        # The previous release has no control socket.
+        # Agents before 0.12.0 have no control socket.
         *'no control socket'*) kill -USR2 "$old" ;;
         *) echo "$said"; return 1 ;;
     esac
