@@ -8,16 +8,19 @@ public struct ListenerSession: Equatable, Sendable {
     /// The end of a session whose listener may come back.
     public struct Disconnect: Equatable, Sendable {
         public let time: Instant
-        /// The listener's clients wait until then.
+        /// The listener's clients wait at least until then.
         public let deadline: Instant
 
         public init(at time: Instant, deadline: Instant) {
             self.time = time
             self.deadline = deadline
         }
+
+        /// When the wait ends, if the operator wants it to last that long.
+        public func end(ofWait wait: Duration) -> Instant { max(deadline, time + wait) }
     }
 
-    /// How long clients wait for a listener that is gone without a word. Other replicas could serve them, so this is no setting.
+    /// How long clients wait at least for a listener that is gone without a word. `proxy.reconnect_wait` can extend it.
     /// After a drain, an agent on a satellite link needs about 3 s to reach another node.
     public static func waitTime(isAfterDrain: Bool) -> Duration { .seconds(isAfterDrain ? 10 : 2) }
 

@@ -397,7 +397,8 @@ extension ServerConfig.Proxy {
                 "reconnect_wait", \.reconnectWait,
                 """
                 After an endpoint loses its last agent, hold requests for this long before returning 502, so that the agent can \
-                reconnect. auto is 2s, or 10s if its node was draining or stopping. 0 turns this off.
+                reconnect. auto is 2s, or 10s if its node was draining or stopping. 0 turns this off. Above 2s, sticky clients also \
+                wait that long for their own agent.
                 """),
             Setting(
                 "limits.max_waiting_requests", \.waitingMax, check: Rule.within(0...1_048_576),

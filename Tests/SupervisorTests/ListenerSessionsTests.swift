@@ -30,14 +30,22 @@ import Testing
         var sessions = table([first, second])
         sessions.remove(first, of: "e", disconnect: left)
         sessions.add(ListenerSession(agent: 3, listener: 8, node: "y"), of: "e")
-        sessions.forgetDisconnects(dueAt: Self.start + .seconds(1))
+        sessions.forgetDisconnects(dueAt: Self.start + .seconds(1), reconnectWait: .zero)
         #expect(list(sessions)?.sessions.map(\.disconnect) == [nil, nil, left])
 
         var restarted = sessions
         restarted.add(ListenerSession(agent: 4, listener: 9, node: nil), of: "e")
         #expect(list(restarted)?.sessions.map(\.agent) == [2, 3, 4, 1])
-        sessions.forgetDisconnects(dueAt: left.deadline)
+        sessions.forgetDisconnects(dueAt: left.deadline, reconnectWait: .zero)
         #expect(list(sessions) == nil && !sessions.hasDisconnects)
+    }
+
+    @Test(arguments: [(24, true), (25, false)])
+    func aLongerWaitKeepsTheDisconnect(seconds: Int, isKept: Bool) {
+        var sessions = table([first, second])
+        sessions.remove(first, of: "e", disconnect: left)
+        sessions.forgetDisconnects(dueAt: Self.start + .seconds(seconds), reconnectWait: .seconds(25))
+        #expect(sessions.hasDisconnects == isKept)
     }
 
     @Test(arguments: [false, true])

@@ -5,7 +5,7 @@ import json
 import re
 import signal
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -19,6 +19,7 @@ from peer.http1 import Connection, request, response, wait_until
 from peer.secure import connect_flags, like
 from programs import BIN, SLOW
 from support import haproxy, releases
+from support.own_faults import frozen
 from support.python_client import PythonLaptop
 from support.reload import command, wait_for_generations
 from support.sticky import DEADLINE, ENDPOINT, answers, clients_of, listener_notes
@@ -30,11 +31,20 @@ site = support.sticky.site
 
 # A request that waited this long would fail its test.
 LONG_WAIT = f"{3 * DEADLINE}s"
+USUAL_WAIT = 2
 GUARD = ["--allow-ip", "198.51.100.0/24"]
 
 
 def waits(nodes):
     return sum(counter(node, "piko_proxy_reconnect_waits_total") for node in nodes)
+
+
+def connect_replica(site, peers, name, node):
+    """An agent that keeps its listener's name, and never says that it stops."""
+    handler = agents.Recorder(body=name.encode())
+    agent = peers.call(agents.Agent.connect(node.upstream, ENDPOINT, handler, headers=[("x-piko-listener", name)]))
+    site.callback(lambda: peers.call(agent.close()))
+    return agent
 
 
 def client_of(name, clients):
@@ -114,8 +124,46 @@ def test_the_libraries_say_that_they_stop(clusters, library, replicas, tmp_path,
             application.expect("ok")
 
 
-def test_the_wait_for_a_crashed_agent_is_short_unless_it_was_the_last(site, replicas):
-    site = site("cookie", reconnect_wait=LONG_WAIT)
+@pytest.mark.parametrize("loss", ["connection", "node"])
+@pytest.mark.parametrize("affinity", ["cookie", "address"])
+def test_clients_wait_for_a_lost_replica_as_long_as_reconnect_wait_says(site, peers, affinity, loss):
+    site = site(affinity, reconnect_wait=LONG_WAIT, timeout=LONG_WAIT)
+    first, second, third = site.nodes
+    lost = connect_replica(site, peers, "a", first)
+    connect_replica(site, peers, "b", second)
+    site.wait_listeners(2)
+    client = client_of("a", clients_of("ab", site))
+    if loss == "node":
+        first.kill()
+        wait_until(lambda: "unreachable" in str(status(second, "cluster/nodes")), DEADLINE, "the node's loss")
+    else:
+        peers.call(lost.close())
+        site.wait_listeners(1)
+    entries = site.nodes[1:] if loss == "node" else site.nodes
+    with ThreadPoolExecutor(len(entries)) as pool:
+        held = [pool.submit(client.ask, node.proxy) for node in entries]
+        assert not wait(held, USUAL_WAIT + 1).done
+        connect_replica(site, peers, "a", third)
+        assert {one.result() for one in held} == {"a"}
+
+
+def test_clients_wait_as_long_for_a_silent_replica(site, replicas):
+    site = site("cookie", reconnect_wait=LONG_WAIT, timeout=LONG_WAIT)
+    node = site.nodes[0]
+    running = {name: site.agent(replicas.port(name), at=node) for name in "ab"}
+    site.wait_listeners(2)
+    client = client_of("a", clients_of("ab", site))
+    with ThreadPoolExecutor(2) as pool:
+        with frozen([running["a"].pid]):
+            held = [pool.submit(client.ask, node.proxy)]
+            node.wait_log("^an agent does not answer")
+            held.append(pool.submit(client.ask, node.proxy))
+            assert not wait(held, USUAL_WAIT + 1).done
+        assert {one.result() for one in held} == {"a"}
+
+
+def test_the_wait_for_a_crashed_agent_ends_before_the_timeout_unless_it_was_the_last(site, replicas):
+    site = site("cookie", reconnect_wait=LONG_WAIT, timeout=f"{2 * SLOW}s")
     running = {name: site.agent(replicas.port(name), at=node) for name, node in zip("ab", site.nodes, strict=False)}
     site.wait_listeners(2)
     client = client_of("a", clients_of("ab", site))
@@ -135,14 +183,8 @@ def test_the_wait_for_a_crashed_agent_is_short_unless_it_was_the_last(site, repl
 def test_a_starting_replica_takes_no_waiting_client(site, peers):
     site = site("cookie")
     first, second, third = site.nodes
-
-    def connect(name, node):
-        handler = agents.Recorder(body=name.encode())
-        agent = peers.call(agents.Agent.connect(node.upstream, ENDPOINT, handler, headers=[("x-piko-listener", name)]))
-        site.callback(lambda: peers.call(agent.close()))
-
-    connect("a", first)
-    connect("b", second)
+    connect_replica(site, peers, "a", first)
+    connect_replica(site, peers, "b", second)
     site.wait_listeners(2)
     client = client_of("a", clients_of("ab", site))
     assert command(first, "drain")[0] == 0
@@ -151,9 +193,9 @@ def test_a_starting_replica_takes_no_waiting_client(site, peers):
     with ThreadPoolExecutor(1) as pool:
         held = pool.submit(client.ask, second.proxy)
         wait_until(lambda: waits(site.nodes) > before, DEADLINE, "the request to wait")
-        connect("c", second)
+        connect_replica(site, peers, "c", second)
         site.wait_listeners(2)
-        connect("a", third)
+        connect_replica(site, peers, "a", third)
         assert held.result() == "a"
 
 

@@ -21,6 +21,7 @@ private func session(_ number: UInt64, _ listener: UInt32, at node: String?, has
         var affinity = Affinity.agent(session: 1, listener: 7)
         var isForwarded = false
         var mayWait = true
+        var longWait = Duration.zero
         var milliseconds = 0
         var wanted: ListenerChoice.Outcome
         var testDescription: String { name }
@@ -38,6 +39,8 @@ private func session(_ number: UInt64, _ listener: UInt32, at node: String?, has
         Row(name: "a new client waits for nobody", sessions: [ownLeft, other], affinity: .none, wanted: .use(other)),
         Row(name: "a departure is awaited", sessions: [other, ownLeft], milliseconds: 1_999, wanted: .wait(ownLeft)),
         Row(name: "until its deadline", sessions: [other, ownLeft], milliseconds: 2_000, wanted: .use(other)),
+        Row(name: "or for longer", sessions: [other, ownLeft], longWait: .seconds(25), milliseconds: 24_999, wanted: .wait(ownLeft)),
+        Row(name: "which ends too", sessions: [other, ownLeft], longWait: .seconds(25), milliseconds: 25_000, wanted: .use(other)),
         Row(name: "unless there is no room", sessions: [other, ownLeft], mayWait: false, wanted: .use(other)),
         Row(name: "a listener that is back", sessions: [other, ownAgain, ownLeft], wanted: .use(ownAgain)),
         Row(name: "a missing session is awaited", sessions: [other, own], states: [1: .missing], wanted: .wait(own)),
@@ -57,7 +60,7 @@ private func session(_ number: UInt64, _ listener: UInt32, at node: String?, has
     func chooses(_ row: Row) {
         let choice = ListenerChoice(
             list: ListenerList(row.sessions, isComplete: true), affinity: row.affinity, isForwarded: row.isForwarded, mayWait: row.mayWait,
-            now: start + .milliseconds(row.milliseconds))
+            now: start + .milliseconds(row.milliseconds), longWait: row.longWait)
         #expect(choice.choose { row.states[$0.agent >> 32] ?? ($0.node == nil ? .near : .ready) } == row.wanted)
     }
 

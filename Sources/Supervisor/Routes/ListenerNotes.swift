@@ -23,6 +23,7 @@ final class ListenerNotes: NodeFeature {
     private let cluster: () -> Cluster?
     private var sessions = ListenerSessions()
     private var settings = AffinitySettings()
+    private var reconnectWait = Duration.zero
     /// Set while some endpoint may have affinity.
     private var rules: AccessMap?
     /// Endpoints with a session that is still being registered. If it is refused, no event says so.
@@ -78,6 +79,7 @@ final class ListenerNotes: NodeFeature {
         let map = reporter.current
         let next = AffinitySettings(map.config, guards: map.guards)
         rules = next.isUsed ? map : nil
+        reconnectWait = map.config.proxy.reconnectWait.usual
         if exchange(&settings, with: next) != next { readAll() }
     }
 
@@ -169,9 +171,10 @@ final class ListenerNotes: NodeFeature {
         reviewSoon()
     }
 
-    /// The clients of an unreachable node's listeners have had their wait.
+    /// The clients of an unreachable node's listeners have waited since its loss.
     private func forget(_ node: String) {
-        let disconnect = registry.unreachableSince[node] == nil ? disconnect(isInDrain: true) : nil
+        let loss = registry.unreachableSince[node].map { ListenerSession.Disconnect(at: $0, deadline: $0) }
+        let disconnect = loss ?? disconnect(isInDrain: true)
         for endpoint in sessions.endpoints {
             for session in sessions.open(of: endpoint, at: node) {
                 change(endpoint) { $0.remove(session, of: endpoint, disconnect: disconnect) }
@@ -200,7 +203,7 @@ final class ListenerNotes: NodeFeature {
     }
 
     private func review() {
-        sessions.forgetDisconnects(dueAt: loop.now)
+        sessions.forgetDisconnects(dueAt: loop.now, reconnectWait: reconnectWait)
         let expired = stops.prefix { $0.expiry <= loop.now }.map(\.note)
         stops.removeFirst(expired.count)
         for note in expired { cluster()?.publish(.stopped(note), isPresent: false) }

@@ -61,9 +61,9 @@ struct ListenerSessions {
         if !all.isEmpty { sessions[endpoint] = all }
     }
 
-    mutating func forgetDisconnects(dueAt now: Instant) {
+    mutating func forgetDisconnects(dueAt now: Instant, reconnectWait: Duration) {
         for name in exchange(&withDisconnects, with: []) {
-            let kept = (sessions[name] ?? []).filter { now < $0.disconnect?.deadline ?? .never }
+            let kept = (sessions[name] ?? []).filter { now < $0.disconnect?.end(ofWait: reconnectWait) ?? .never }
             sessions[name] = kept.isEmpty ? nil : kept
             if kept.contains(where: { $0.disconnect != nil }) { withDisconnects.insert(name) }
         }

@@ -37,6 +37,8 @@ struct ListenerChoice {
     let isForwarded: Bool
     let mayWait: Bool
     let now: Instant
+    /// How long a listener is awaited, if that is longer than its disconnect says.
+    var longWait = Duration.zero
 
     /// Within this time, the other nodes hear that a listener has left. A later request is one that fails over.
     static let declineTime = Duration.seconds(1)
@@ -78,7 +80,7 @@ struct ListenerChoice {
             let state = stateOfOpen(session)
             return state == .missing && !mayWait ? .failed : state
         }
-        let isAwaited = isForwarded ? isFresh(disconnect) : now < disconnect.deadline
+        let isAwaited = isForwarded ? isFresh(disconnect) : now < disconnect.end(ofWait: longWait)
         return isAwaited && mayWait ? .missing : .failed
     }
 

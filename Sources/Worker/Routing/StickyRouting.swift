@@ -5,6 +5,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoServerSettings
+import PikoTransport
 
 /// What a worker knows about the listeners of one endpoint.
 struct EndpointListeners {
@@ -14,8 +15,8 @@ struct EndpointListeners {
             if !deadlines.isEmpty { deadlines = deadlines.filter { agent, _ in list?.sessions.contains { $0.agent == agent } == true } }
         }
     }
-    /// Until when requests wait for each missing session. They share the time, so that a client waits only once.
-    var deadlines: [UInt64: Instant] = [:]
+    /// How long requests wait for each missing session. They share the time, so that a client waits only once.
+    var deadlines: [UInt64: ListenerSession.Disconnect] = [:]
 }
 
 /// The state of one request for an endpoint with affinity.
@@ -26,6 +27,8 @@ struct StickyRoute {
     var refusers: [String] = []
     /// It waits for no listener beyond this time.
     var waitDeadline = Instant.never
+    /// `proxy.reconnect_wait` extends none of its waits beyond this time.
+    var longWaitDeadline = Instant.never
     /// Set for a relayed request with a body, which can't go back to its sibling.
     var isStranded = false
     private var breaks = 0
@@ -48,7 +51,7 @@ struct StickyRouting {
     let isLocal: Bool
     let now: Instant
     let isStaying: Bool
-    /// How long requests wait for a session that is not where the list says.
+    /// How long requests wait at least for a session that is not where the list says.
     let waitTime: Duration
 
     /// Nil if the request is routed as without affinity, because there is only one listener or the list does not decide.
@@ -82,9 +85,26 @@ struct StickyRouting {
     }
 
     private func choice(_ list: ListenerList, _ route: borrowing Route) -> ListenerChoice {
-        ListenerChoice(
-            list: list, affinity: needs.affinity, isForwarded: origin.isOurs && !route.sticky.isStranded,
-            mayWait: isStaying && now < route.sticky.waitDeadline, now: now)
+        let isForwarded = origin.isOurs && !route.sticky.isStranded
+        // The sender of a forwarded request may have stopped waiting, and must be able to fail over to this node.
+        let waitsLong = !isForwarded && now < route.sticky.longWaitDeadline
+        return ListenerChoice(
+            list: list, affinity: needs.affinity, isForwarded: isForwarded, mayWait: isStaying && now < route.sticky.waitDeadline,
+            now: now, longWait: waitsLong ? longWait : .zero)
+    }
+
+    /// `proxy.reconnect_wait`, or zero if it asks for no more than the usual wait.
+    private var longWait: Duration {
+        let wait = port.config.reconnectWait.usual
+        return wait > ListenerSession.waitTime(isAfterDrain: false) ? wait : .zero
+    }
+
+    /// Starts the request's own time limits. It fails over before `proxy.timeout`, because a sibling that relays it would answer 504.
+    private func limitWaiting(_ sticky: inout StickyRoute) {
+        let timeout = port.context.settings.routingTimeout
+        let longest = timeout == .zero ? longWait : min(longWait, timeout - timeout / 10)
+        sticky.longWaitDeadline = min(sticky.longWaitDeadline, now + longest)
+        sticky.waitDeadline = min(sticky.waitDeadline, now + max(longest, ListenerSession.waitTime(isAfterDrain: true)))
     }
 
     /// Whether only this worker's agents count.
@@ -99,8 +119,8 @@ struct StickyRouting {
     private func siteElsewhere(_ list: ListenerList, _ route: inout Route, skipsThisNode: Bool) -> ListenerSite? {
         let choice = choice(list, route)
         let outcome = choice.choose { session in
-            guard let node = session.node else { return skipsThisNode ? .failed : state(ofLocal: session) }
-            return state(of: session, at: node, route.nodes, refusers: route.sticky.refusers)
+            guard let node = session.node else { return skipsThisNode ? .failed : state(ofLocal: session, longWait: choice.longWait) }
+            return state(of: session, at: node, route.nodes, refusers: route.sticky.refusers, longWait: choice.longWait)
         }
         switch outcome {
         case .none: return .nowhere
@@ -109,10 +129,10 @@ struct StickyRouting {
             route.sticky.session = session
             return session.node == nil ? nil : .otherNode
         case .wait(let session):
-            let deadline = session.disconnect?.deadline ?? beginWait(for: session)
+            let absence = session.disconnect ?? beginWait(for: session)
             if !choice.isForwarded {
-                route.sticky.waitDeadline = min(route.sticky.waitDeadline, now + ListenerSession.waitTime(isAfterDrain: true))
-                return .reconnecting(until: min(deadline, route.sticky.waitDeadline))
+                limitWaiting(&route.sticky)
+                return .reconnecting(until: min(absence.end(ofWait: choice.longWait), route.sticky.waitDeadline))
             }
             guard needs.hasBody, origin.hop == .none else { return .notHere }
             route.sticky.isStranded = true
@@ -131,33 +151,42 @@ struct StickyRouting {
 
     /// Silence is not gossiped, so the node that sent the request must be told to try another replica.
     private func sendsBack(_ session: ListenerSession, _ list: ListenerList) -> Bool {
-        guard session.node == nil, state(ofLocal: session) == .silent else { return false }
+        guard session.node == nil, state(ofLocal: session, longWait: .zero) == .silent else { return false }
         return list.sessions.contains { $0.node != nil && $0.disconnect == nil }
     }
 
-    private func state(ofLocal session: ListenerSession) -> SessionState {
+    private func state(ofLocal session: ListenerSession, longWait: Duration) -> SessionState {
         guard let traits = port.agents.traits(ofServing: session.agent, endpoint, isLinked: port.siblings.isLinked) else {
-            return missing(session)
+            return missing(session, longWait)
         }
-        if traits.contains(.silent) { return .silent }
+        if traits.contains(.silent) {
+            // A broken link often closes no connection.
+            let isAwaited = longWait > .zero && missing(session, longWait) == .missing
+            return isAwaited ? .missing : .silent
+        }
         return traits.contains(.unhealthy) ? .ready : .near
     }
 
-    private func state(of session: ListenerSession, at id: String, _ route: borrowing NodeRoute, refusers: [String]) -> SessionState {
+    private func state(of session: ListenerSession, at id: String, _ route: borrowing NodeRoute, refusers: [String], longWait: Duration)
+        -> SessionState
+    {
         if refusers.contains(id) || !route.mayTryAnother { return .failed }
-        guard let node = port.nodes.node(id), node.address != nil, !route.tried.contains(id) else { return missing(session) }
-        if let lostAt = port.nodes.unreachableSince(node) { return now < lostAt + waitTime ? missing(session) : .failed }
+        guard let node = port.nodes.node(id), node.address != nil, !route.tried.contains(id) else { return missing(session, longWait) }
+        if let lostAt = port.nodes.unreachableSince(node) {
+            return now < lostAt + max(waitTime, longWait) ? missing(session, longWait) : .failed
+        }
         guard port.nodes.doubts(node) else { return .ready }
-        return missing(session) == .failed ? .failed : .suspect
+        return missing(session, longWait) == .failed ? .failed : .suspect
     }
 
-    private func missing(_ session: ListenerSession) -> SessionState {
-        now < endpoint.listeners.deadlines[session.agent] ?? now + waitTime ? .missing : .failed
+    private func missing(_ session: ListenerSession, _ longWait: Duration) -> SessionState {
+        guard let absence = endpoint.listeners.deadlines[session.agent] else { return .missing }
+        return now < absence.end(ofWait: longWait) ? .missing : .failed
     }
 
-    private func beginWait(for session: ListenerSession) -> Instant {
-        let deadline = endpoint.listeners.deadlines[session.agent] ?? now + waitTime
-        endpoint.listeners.deadlines[session.agent] = deadline
-        return deadline
+    private func beginWait(for session: ListenerSession) -> ListenerSession.Disconnect {
+        let absence = endpoint.listeners.deadlines[session.agent] ?? ListenerSession.Disconnect(at: now, deadline: now + waitTime)
+        endpoint.listeners.deadlines[session.agent] = absence
+        return absence
     }
 }
