@@ -105,6 +105,13 @@ def window_grows(node, host=BUSY, fields=()):
         return sum(one.window_increment for one in client.seen(WINDOW) if one.stream_id == number) > sent
 
 
+def window_opens_with_head(node, host=BUSY):
+    with browser(node) as client:
+        number = client.begin(head(host, "/echo", "POST", fields=[("content-length", "1000000")]), b"a", end=False)
+        client.until(lambda: client.streams[number].body)
+        return any(one.stream_id == number for one in client.seen(WINDOW))
+
+
 def assert_unharmed(node):
     assert counted(node, "transfers_cut") == counted(node, "requests_refused") == 0
 
@@ -254,6 +261,8 @@ def test_any_request_that_accepts_an_event_stream_passes_the_gate(busy_node, sta
 def test_a_neighbours_upload_window_keeps_growing(busy_node):
     assert window_grows(busy_node, CALM)
     assert not window_grows(busy_node, BUSY)
+    assert window_opens_with_head(busy_node, CALM)
+    assert not window_opens_with_head(busy_node, BUSY)
 
 
 def test_a_shutdown_starts_the_held_requests(busy_node, stack):
@@ -375,6 +384,7 @@ def test_upload_windows_grow_only_with_free_memory(start, share, stack):
     assert window_grows(node)
     fill(stack, node)
     assert not window_grows(node)
+    assert not window_opens_with_head(node)
     stack.close()
     wait_empty(node)
     assert window_grows(node)

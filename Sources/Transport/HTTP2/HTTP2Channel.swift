@@ -286,11 +286,15 @@ public final class HTTP2Channel: Channel {
     private func deliver(_ scratch: inout ByteBuffer) {
         while state == .open, !isPaused, !incoming.isTaken, let delegate {
             scratch.removeAll()
+            let length: UInt64? = incoming.newBodyLength
             let content: Int = incoming.take(into: &scratch)
             if scratch.isEmpty { return }
             var bytes: MutableSpan<UInt8> = scratch.mutableSpan
             delegate.channel(self, received: &bytes)
-            if state == .open { session.consumed(slot, count: content, keepsUp: content > 0 && !isPaused && mayGrowWindow) }
+            guard state == .open else { return }
+            // The user has seen the head by now, so `mayGrowWindow` knows the endpoint.
+            if let length, !outgoing.isWhole, mayGrowWindow { session.expectBody(slot, length: length) }
+            session.consumed(slot, count: content, keepsUp: content > 0 && !isPaused && mayGrowWindow)
         }
     }
 

@@ -301,7 +301,7 @@ open class HTTP2Connection: ChannelDelegate {
 
     private func work() {
         runQueue()
-        session.announceSettings(isShortOfMemory: isShortOfMemory)
+        session.announceSettings()
         flush()
         guard session.phase == .closing, isIdle, !isFinished else { return }
         guard session.role == .server else { return close() }

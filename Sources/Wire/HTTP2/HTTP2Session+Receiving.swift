@@ -189,7 +189,7 @@ extension HTTP2Session {
         }
         guard streams[slot].isReceiving else { return try fail(slot, HTTP2Fault(.streamClosed, "DATA after END_STREAM"), now) }
         streams[slot].receiveWindow -= frame.payload.count
-        guard streams[slot].receiveWindow + headStart.tolerated >= 0 else {
+        guard streams[slot].receiveWindow >= 0 else {
             return try fail(slot, HTTP2Fault(.flowControlError, "DATA beyond the window", limit: .window), now)
         }
         streams[slot].isReceiving = !isEnd

@@ -21,7 +21,7 @@ public final class HTTP2Session {
         var isSending: Bool = false
         var isReceiving: Bool = false
         var sendWindow: Int = 0
-        /// What the peer may still send, without the head start.
+        /// What the peer may still send.
         var receiveWindow: Int = HTTP2Limits.streamWindow
         /// Bytes that were passed on and that the peer has not been given back yet.
         var consumed: Int = 0
@@ -52,7 +52,6 @@ public final class HTTP2Session {
     var list: FieldList = FieldList()
     var streams: [Stream] = []
     var streamLimit: HTTP2StreamLimit
-    private(set) var headStart: HTTP2HeadStart = HTTP2HeadStart()
     private var freeSlots: [Int] = []
     /// The highest stream that was opened, the highest that we accepted, and the highest that we reset.
     var lastOpened: Int = 0
@@ -81,7 +80,8 @@ public final class HTTP2Session {
         var settings: [(HTTP2Frame.Setting, Int)] =
             role == .server ? [(.maxConcurrentStreams, limits.streamsMax), (.enableConnectProtocol, 1)] : [(.enablePush, 0)]
         settings.append((.maxHeaderListSize, limits.headerListBytesMax))
-        if limits.savesMemory { settings.append((.initialWindowSize, limits.firstWindow)) }
+        // Some clients assume a larger window unless it is named, and others fail if it ever shrinks.
+        settings.append((.initialWindowSize, limits.firstWindow))
         writeSettings(settings)
         HTTP2Frame.write(.windowUpdate, stream: 0, number: HTTP2Limits.connectionWindow - HTTP2Limits.streamWindow, into: &output)
     }
@@ -117,14 +117,10 @@ public final class HTTP2Session {
         if exchange(&streams[slot].isQuiet, with: isQuiet) != isQuiet { streamLimit.quiet += isQuiet ? 1 : -1 }
     }
 
-    /// Tells the client if its limit on streams or its first window has changed. Call it before `output` is sent.
-    public func announceSettings(isShortOfMemory: Bool) {
+    /// Tells the client if its limit on streams has changed. Call it before `output` is sent.
+    public func announceSettings() {
         guard role == .server, phase == .open else { return }
         if streamLimit.adjust() { writeSettings([(.maxConcurrentStreams, streamLimit.announced)]) }
-        if headStart.adjust(heldBytes: heldBytes, isShortOfMemory: isShortOfMemory) {
-            writeSettings([(.initialWindowSize, limits.firstWindow + headStart.announced)])
-            streamLimit.awaitAcknowledgement()
-        }
         // A client that obeys the limit queues its next request in silence, so this is the only sign.
         if streamLimit.becameFull(with: streamCount) {
             faulted(.beyond(.streams, "the connection is full, so its next request must wait; see proxy.http2.max_streams"))
@@ -154,7 +150,6 @@ public final class HTTP2Session {
         let stream: Stream = streams[slot]
         if stream.id != 0, stream.isSending || stream.isReceiving { writeReset(stream.id, code) }
         growth -= stream.growth
-        headStart.earn(stream.growth)
         setQuiet(slot, false)
         headBytes -= stream.headBytes
         heldBytes -= stream.heldBytes
@@ -177,13 +172,26 @@ public final class HTTP2Session {
         streams[slot].consumed += count
         let window: Int = limits.firstWindow + streams[slot].growth
         guard streams[slot].consumed >= window / 4 else { return }
-        // Half of what is left, so that later streams can grow too.
-        let extra: Int = keepsUp ? max(0, min(window, (limits.growthBytesMax - growth - streams[slot].growth / 2) / 2)) : 0
+        let extra: Int = keepsUp ? min(window, growthLeft(for: slot)) : 0
+        openWindow(slot, returning: exchange(&streams[slot].consumed, with: 0), growingBy: extra)
+    }
+
+    /// Opens a new stream's window for a body of this length, so that a far client waits only one round trip.
+    public func expectBody(_ slot: Int, length: UInt64) {
+        guard streams[slot].isReceiving else { return }
+        let missing: Int = Int(clamping: length) - limits.firstWindow
+        let extra: Int = min(missing, growthLeft(for: slot))
+        if extra > 0 { openWindow(slot, returning: 0, growingBy: extra) }
+    }
+
+    /// Half of what is left, so that later streams can grow too.
+    private func growthLeft(for slot: Int) -> Int { max(0, (limits.growthBytesMax - growth - streams[slot].growth / 2) / 2) }
+
+    private func openWindow(_ slot: Int, returning consumed: Int, growingBy extra: Int) {
         growth += extra
         streams[slot].growth += extra
-        streams[slot].receiveWindow += streams[slot].consumed + extra
-        HTTP2Frame.write(.windowUpdate, stream: streams[slot].id, number: streams[slot].consumed + extra, into: &output)
-        streams[slot].consumed = 0
+        streams[slot].receiveWindow += consumed + extra
+        HTTP2Frame.write(.windowUpdate, stream: streams[slot].id, number: consumed + extra, into: &output)
         guard growth > connectionGrowth else { return }
         HTTP2Frame.write(.windowUpdate, stream: 0, number: growth - connectionGrowth, into: &output)
         connectionGrowth = growth

@@ -32,9 +32,6 @@ struct HTTP2StreamLimit {
         held < highest && held - quiet < base + Self.step && (held < binding || open() < binding)
     }
 
-    /// Acknowledgements don't say which SETTINGS they answer, so every one that we send must be counted.
-    mutating func awaitAcknowledgement() { unacknowledged += 1 }
-
     mutating func settingsAcknowledged() {
         unacknowledged = max(0, unacknowledged - 1)
         if unacknowledged == 0 { binding = announced }
@@ -46,7 +43,7 @@ struct HTTP2StreamLimit {
         guard target != announced, abs(target - announced) >= Self.step || target == highest else { return false }
         announced = target
         binding = max(binding, target)
-        awaitAcknowledgement()
+        unacknowledged += 1
         return true
     }
 

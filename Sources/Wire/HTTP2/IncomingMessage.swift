@@ -44,6 +44,9 @@ public struct IncomingMessage: ~Copyable {
     /// Whether `take` has given out everything.
     public var isTaken: Bool { state.stage == .taken }
 
+    /// The Content-Length of a request whose head was not taken yet.
+    public var newBodyLength: UInt64? { state.request != nil && state.framing == nil ? state.statedLength : nil }
+
     /// Content that was not taken yet.
     public var waitingBytes: Int { body.count }
     /// The unused part of their buffer.
