@@ -49,9 +49,15 @@ import Testing
         ("https://a", ServiceAddress(host: "a", port: 443, isURL: true, isSecure: true), "https://a:443"),
         ("HTTP://a", ServiceAddress(host: "a", port: 80, isURL: true), "http://a:80"),
         ("http://[::1]/", ServiceAddress(host: "::1", port: 80, isURL: true), "http://[::1]:80"),
-        ("http://a:1/b/c/", ServiceAddress(host: "a", port: 1, pathPrefix: "/b/c", isURL: true), "http://a:1/b/c"),
+        ("http://a:1/b/c", ServiceAddress(host: "a", port: 1, pathPrefix: "/b/c", isURL: true), "http://a:1/b/c"),
         ("http://a/b%20c", ServiceAddress(host: "a", port: 80, pathPrefix: "/b%20c", isURL: true), "http://a:80/b%20c"),
     ]
+
+    @Test func aServicesPathKeepsItsFinalSlash() throws {
+        let address = try ServiceAddress(settingText: "h2c://a:1/b/c/")
+        #expect(address.pathPrefix == "/b/c" && address.pathEndsInSlash)
+        #expect(address.settingText == "h2c://a:1/b/c/")
+    }
 
     @Test(arguments: services.indices)
     func serviceAddresses(row: Int) throws {

@@ -12,6 +12,7 @@ ada = python_client.ada
 piko = python_client.piko
 
 OK = b"HTTP/1.1 200 OK\r\n"
+FOUND = b"HTTP/1.1 302 Found\r\n"
 END = b"Content-Length: 5\r\n\r\nhello"
 SLOPPY = [b"Cache-Control : no-cache\r\n", b"Cache-Control: no-cache\r\nno colon\r\n", b": a\r\nA B: c\r\nCache-Control\t: no-cache\r\n"]
 FRAMING = [b"Content-Length : 6\r\n", b"Transfer-Encoding : chunked\r\n", b"Content-Length 6\r\n", b"HTTP/1.1 404 Not Found\r\n"]
@@ -23,8 +24,9 @@ class Device(agents.Recorder):
     """Answers with `lines` before its body, and keeps its connections."""
 
     def __init__(self):
-        super().__init__(lambda _: self.interim + OK + self.lines + END)
+        super().__init__(lambda _: self.interim + self.status + self.lines + END)
         self.interim = self.lines = b""
+        self.status = OK
 
 
 @pytest.fixture
@@ -46,6 +48,20 @@ def check_redirects(device, get, public_host):
     ]:
         device.lines = f"{name}: {sent}\r\n".encode()
         assert get().get(name) == (seen or sent)
+
+
+def check_loops(device, ask):
+    """`ask` sends a request for /a?b."""
+    own = f"http://{OWN_ADDRESS}:{device.port}"
+    device.status, device.lines = FOUND, f"Location: {own}/a?b\r\n".encode()
+    answer = ask("GET")
+    assert answer.status == 502 and "--host-header rewrite" in answer.get("x-piko-hint")
+    assert ask("POST").status == 302
+    for lines in f"Location: {own}/a?b\r\nSet-Cookie: a=b", f"Location: {own}/a", "Location: /a?b":
+        device.lines = f"{lines}\r\n".encode()
+        assert ask("GET").status == 302
+    device.status, device.lines = OK, f"Location: {own}/a?b\r\n".encode()
+    assert ask("GET").status == 200
 
 
 def check_sloppy_lines(device, get):
@@ -81,6 +97,38 @@ def test_redirects_to_loopback_stay(node, real_agent, device, endpoint, host, na
     assert http1.request(node.proxy, host=host).get("Location") == callback
 
 
+@pytest.mark.parametrize("address", [OWN_ADDRESS, "127.0.0.1"])
+def test_a_cookie_for_the_listeners_address_gets_the_public_host(node, real_agent, device, endpoint, host, address):
+    real_agent(node.upstream, "http", endpoint, f"{address}:{device.port}")
+    device.lines = f"Set-Cookie: a=b; Domain={address}; Path=/\r\nSet-Cookie: c=d; Domain=other.test\r\n".encode()
+    assert http1.request(node.proxy, host=host).all("Set-Cookie") == [f"a=b; Domain={host}; Path=/", "c=d; Domain=other.test"]
+
+
+def test_a_cookie_that_covers_the_public_host_stays(node, real_agent, device, endpoint):
+    real_agent(node.upstream, "http", endpoint, f"localhost:{device.port}")
+    device.lines = b"Set-Cookie: a=b; Domain=localhost\r\n"
+    assert http1.request(node.proxy, host=f"{endpoint}.localhost").get("Set-Cookie") == "a=b; Domain=localhost"
+
+
+def test_a_redirect_that_would_loop_gets_502(node, real_agent, device, endpoint, host):
+    agent = real_agent(node.upstream, "http", endpoint, f"{OWN_ADDRESS}:{device.port}")
+    agent.expected_errors.append("request")
+    check_loops(device, lambda method: http1.request(node.proxy, method, "/a?b", host=host))
+    assert "--host-header rewrite" in agent.wait_log("response refused")["err"]
+
+
+def test_a_service_that_insists_on_https_gets_502(node, real_agent, device, endpoint, host):
+    agent = real_agent(node.upstream, "http", endpoint, f"http://127.0.0.1:{device.port}/app", "--host-header", "camera.lan")
+    agent.expected_errors.append("request")
+    device.status, device.lines = FOUND, b"Location: https://camera.lan/app/a\r\n"
+    assert http1.request(node.proxy, target="/a", host=host).get("Location") == f"https://{host}/a"
+    answer = http1.request(node.proxy, target="/a", headers=[("X-Forwarded-Proto", "https")], host=host)
+    assert answer.status == 502 and "https://" in answer.get("x-piko-hint")
+    # This service would send a direct client to the same URL too.
+    device.lines = b"Location: http://camera.lan/app/a\r\n"
+    assert http1.request(node.proxy, target="/a", host=host).get("Location") == f"//{host}/a"
+
+
 def test_sloppy_lines_pass_and_end_their_connection(node, real_agent, device, endpoint, host):
     agent = real_agent(node.upstream, "http", endpoint, device.port)
     agent.expected_errors.append("request")
@@ -109,3 +157,6 @@ def test_the_python_client_does_the_same(piko, cluster, device):
         host = share.url.split("/")[2].partition(":")[0]
         check_redirects(device, lambda: cluster.nodes[0].get(host), host)
         check_sloppy_lines(device, lambda: cluster.nodes[0].get(host))
+        device.lines = f"Set-Cookie: a=b; Domain={OWN_ADDRESS}; Path=/\r\n".encode()
+        assert cluster.nodes[0].get(host).get("Set-Cookie") == "a=b; Path=/"
+        check_loops(device, lambda method: cluster.nodes[0].get(host, "/a?b", method=method))

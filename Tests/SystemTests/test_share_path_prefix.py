@@ -1,9 +1,9 @@
-"""Visitors stay below the path of the service's URL."""
+"""Visitors stay below the path of the service's URL, and its redirects and cookies lose that path."""
 
 import pytest
 
 from peer import agent as agents
-from peer.http1 import request
+from peer.http1 import request, response
 
 CLIMBING = [
     "/..", "/../x", "/..?a", "/a/../../x", "/%2e%2E/x", "/..%2fx", "/a%2f..%2f..%2fx", "/a%5c..%5cx", "/..;a/x", "/..%00a/x", "/..%20/x",
@@ -45,3 +45,20 @@ def test_webdav_cannot_write_outside(node, real_agent, service, endpoint, host, 
         for method in "COPY", "MOVE":
             assert request(node.proxy, method, headers=[("Destination", destination)], host=host).status == status, destination
     assert request(node.proxy, headers=[("Destination", "Paris")], host=host).status == 200
+
+
+@pytest.mark.parametrize("flags", [[], ["--host-header", "rewrite"]], ids=["as sent", "rewritten"])
+def test_redirects_and_cookies_lose_the_path(node, real_agent, service, endpoint, host, flags):
+    def redirect(seen):
+        location = seen.get("x-to").replace("HOST", seen.get("host"))
+        return response(302, "Found", [("Location", location), ("Refresh", f"0; url={location}"), ("Set-Cookie", "a=b; Path=/app")])
+
+    recorder = agents.Recorder(redirect)
+    real_agent(node.upstream, "http", endpoint, f"http://127.0.0.1:{service(recorder).port}/app", *flags)
+    moved = {"/app/account": "/account", "/app": "/", "http://HOST/app/a?b": f"{'' if flags else 'http:'}//{host}/a?b"}
+    kept = ["/apple", "account", "http://other.test/app/a", "http://localhost:1/app/callback", "/app//other.test", "/app/\\other.test"]
+    for sent in [*moved, *kept]:
+        answer = request(node.proxy, headers=[("X-To", sent), ("x-piko-prefix", "/forged")], host=host)
+        seen = moved.get(sent, sent)
+        assert [answer.get(name) for name in ("location", "refresh", "set-cookie")] == [seen, f"0; url={seen}", "a=b; Path=/"]
+    assert {(seen.target, seen.has("x-piko-prefix")) for seen in recorder.requests} == {("/app/", False)}

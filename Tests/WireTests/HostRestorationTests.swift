@@ -13,6 +13,7 @@ import Testing
         var service = "localhost:3000"
         var isSecure = false
         var address = ""
+        var isLoopback = false
     }
 
     static let rows: [Row] = [
@@ -52,14 +53,49 @@ import Testing
         Row(field: .setCookie, sent: "a=b; Domain=", seen: "a=b; Domain="),
         Row(field: .setCookie, sent: "a=b; Domain=other.example", seen: "a=b; Domain=other.example"),
         Row(field: .setCookie, sent: "domain=localhost; Path=/", seen: "domain=localhost; Path=/"),
+        Row(field: .setCookie, sent: "a=b; Domain=10.0.0.7", seen: "a=b; Domain=shop.example.com", service: "", address: "10.0.0.7:81"),
+        Row(field: .setCookie, sent: "a=b; domain=.NAS; Path=/", seen: "a=b; domain=.shop.example.com; Path=/", address: "nas"),
+        Row(field: .setCookie, sent: "a=b; Domain=example.com", seen: "a=b; Domain=example.com", service: "", address: "example.com"),
+        Row(field: .setCookie, sent: "a=b; Domain=ample.com", seen: "a=b; Domain=shop.example.com", service: "", address: "ample.com"),
+        Row(field: .setCookie, sent: "a=b; Domain=10.0.0.8", seen: "a=b; Domain=10.0.0.8", service: "", address: "10.0.0.7"),
+        Row(field: .setCookie, sent: "a=b; Domain=own", seen: "a=b; Domain=shop.example.com", address: "own", isLoopback: true),
+        Row(field: .location, sent: "http://own/x", seen: "http://own/x", service: "", address: "own", isLoopback: true),
     ]
 
     @Test(arguments: rows) func restores(_ row: Row) {
         let restoration = HostRestoration(
-            service: Array(row.service.utf8), address: Array(row.address.utf8), client: Array("shop.example.com:8000".utf8),
-            isSecure: row.isSecure)
+            service: Array(row.service.utf8), address: Array(row.address.utf8), isLoopback: row.isLoopback,
+            client: Array("shop.example.com:8000".utf8), isSecure: row.isSecure)
         var output = ByteBuffer()
         restoration.write(row.field, Array(row.sent.utf8).span, into: &output)
         #expect(String(decoding: [UInt8](copying: output.span), as: UTF8.self) == row.seen)
+    }
+
+    private func hint(_ location: String, target: String = "/a?b", host: String = "", tls: (service: Bool, client: Bool)) -> String {
+        let restoration = HostRestoration(
+            service: Array(host.utf8), address: Array("cam".utf8), client: Array("shop.test".utf8), isSecure: tls.service)
+        let hint = restoration.loopHint(Array(location.utf8).span, target: Array(target.utf8), isClientSecure: tls.client)
+        return hint.map { "\($0)" } ?? ""
+    }
+
+    @Test(arguments: [false, true]) func aServiceThatInsistsOnItsHostLoops(isClientSecure: Bool) {
+        let tls = (service: false, client: isClientSecure)
+        for location in ["http://cam/a?b", "//CAM:80/a?b#c"] {
+            #expect(hint(location, tls: tls).contains("--host-header rewrite"))
+            #expect(hint(location, host: "other", tls: tls).contains("--host-header rewrite"))
+            // It was asked for this URL, so it would send a direct client there too.
+            #expect(hint(location, host: "cam", tls: tls).isEmpty)
+        }
+        #expect(!hint("http://cam", target: "/", tls: tls).isEmpty)
+        for location in ["http://cam/a", "http://cam/a?c", "http://cam:81/a?b", "/a?b", "http://shop.test/a?b", ""] {
+            #expect(hint(location, tls: tls).isEmpty)
+        }
+    }
+
+    @Test(arguments: ["", "cam"]) func aServiceThatInsistsOnTheClientsSchemeLoops(host: String) {
+        #expect(hint("https://cam/a?b", host: host, tls: (service: false, client: true)).contains("https://"))
+        #expect(hint("https://cam/a?b", host: host, tls: (service: false, client: false)).isEmpty)
+        #expect(hint("http://cam/a?b", host: host, tls: (service: true, client: false)).contains("http://"))
+        #expect(hint("http://cam/a?b", host: host, tls: (service: true, client: true)).isEmpty)
     }
 }

@@ -28,10 +28,12 @@ struct HTTPServiceSettings {
     var keepsSurplus = false
     /// The path of the service's URL, put in front of every request's.
     var pathPrefix = ""
+    var pathEndsInSlash = false
     /// The `Host` that the service gets; empty: as it came.
     var hostHeader = ""
-    /// The service's own host and port, if redirects to them must lead to the visitor's `Host` instead.
+    /// The service's own host and port, which the visitor's `Host` replaces in redirects and cookies.
     var serviceAddress = ""
+    var isLoopback = false
     var forwardedFor = ForwardedFor.server
     /// Set with `host_header: rewrite`.
     var origin: OriginRewrite?
@@ -105,8 +107,10 @@ final class HTTPService: TunnelService, ChecksVisitors {
         http.routingTimeout = settings.timeout
         http.timeoutError = .listenerTimeout
         http.targetPrefix = Array(settings.pathPrefix.utf8)
+        http.prefixEndsInSlash = settings.pathEndsInSlash
         http.hostHeader = Array(settings.hostHeader.utf8)
         http.serviceAddress = Array(settings.serviceAddress.utf8)
+        http.isServiceLoopback = settings.isLoopback
         http.missingHost = Array(settings.missingHost.utf8)
         http.isServiceSecure = tls != nil
         // The server watches its clients and ends the streams of those that stand still; here nothing is timed but the

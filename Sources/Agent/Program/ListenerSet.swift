@@ -548,13 +548,14 @@ extension HTTPServiceSettings {
         idleMax = listener.httpClient.idleConnectionsMax.lasting
         keepsSurplus = listener.httpClient.idleConnectionsMax == .auto
         pathPrefix = listener.address.pathPrefix
+        pathEndsInSlash = listener.address.pathEndsInSlash
         responseHeadLimits = HeadLimits(
             bytesMax: listener.httpClient.responseHeadBytesMax, fieldsMax: listener.httpClient.responseHeadersMax)
         let rewrites = listener.hostHeader.lowercased() == ListenerConfig.hostOfService
         hostHeader = rewrites ? listener.address.hostField : listener.hostHeader
         origin = rewrites ? OriginRewrite(host: hostHeader, isSecure: listener.address.isSecure, pathPrefix: pathPrefix) : nil
-        // A redirect to loopback can mean the visitor's machine, as after a login for a command-line program.
-        serviceAddress = AddressText.isLoopback(listener.address.host.lowercased()) ? "" : listener.address.hostField
+        serviceAddress = listener.address.hostField
+        isLoopback = AddressText.isLoopback(listener.address.host.lowercased())
         // Development servers accept only these names.
         suggestsRewrite = hostHeader.isEmpty && ["localhost", "127.0.0.1", "::1"].contains(listener.address.host)
         // A Unix socket has no name that a service could expect.

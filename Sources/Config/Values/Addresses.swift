@@ -147,6 +147,8 @@ public struct ServiceAddress: SettingValue, Hashable {
     public var port: UInt16
     /// The URL's path without its last "/", put in front of each request's path; empty when there is none.
     public var pathPrefix: String
+    /// Whether a "/" followed that prefix. A request for exactly a route's path gets it too.
+    public var pathEndsInSlash = false
     /// Whether it was written as a URL, which only an HTTP listener can use.
     public var isURL: Bool
     /// Whether it is an https URL.
@@ -182,6 +184,7 @@ public struct ServiceAddress: SettingValue, Hashable {
         } else if text.contains("://") {
             let url = try ServerURL(settingText: Self.withHost(text))
             self.init(host: url.host, port: url.port, pathPrefix: url.pathPrefix, isURL: true, isSecure: url.isSecure)
+            pathEndsInSlash = !pathPrefix.isEmpty && text.hasSuffix("/")
         } else if let port = AddressText.port(text), port > 0 {
             self.init(host: "localhost", port: port)
         } else if let (host, port) = AddressText.split(text), host.isEmpty || AddressText.isHost(host), port > 0 {
@@ -205,7 +208,11 @@ public struct ServiceAddress: SettingValue, Hashable {
     /// What a client that talks to the service directly sends as `Host`: without the scheme's own port.
     public var hostField: String { port == (isSecure ? 443 : 80) ? AddressText.bracketed(host) : AddressText.join(host, port) }
 
-    public var settingText: String { isURL ? "\(isSecure ? "https" : isH2C ? "h2c" : "http")://\(authority)\(pathPrefix)" : authority }
+    public var settingText: String {
+        guard isURL else { return authority }
+        let scheme = isSecure ? "https" : isH2C ? "h2c" : "http"
+        return "\(scheme)://\(authority)\(pathPrefix)\(pathEndsInSlash ? "/" : "")"
+    }
 }
 
 /// The URL of a Piko server.

@@ -101,6 +101,7 @@ extension HTTPConnection {
         rewrite.connection = upstream.announce(for: exchange)
         rewrite.framing = exchange.framing
         rewrite.targetPrefix = settings.targetPrefix
+        rewrite.isPrefixBare = head.contains(.xPikoPrefix) && withHeadBytes { settings.servicePath.isBare(in: head, $0) }
         rewrite.host = settings.hostHeader.isEmpty && head.hostRange?.isEmpty ?? true ? settings.missingHost : settings.hostHeader
         rewrite.countsAsPass = settings.countsForwards && !exchange.passage.isSibling && exchange.passage != .serviceAfterNode
         HeadWriter.writeRequest(head, input.span.extracting(0..<head.length), rewrite: rewrite, into: &context.scratch)
@@ -291,6 +292,8 @@ extension HTTPConnection {
                 forwardInterim(head, upstream)
             } else if upstream.head.status > 400, takeError(head, upstream) {
                 return bytes.count
+            } else if upstream.head.contains(.location), AddressRestoration.refusesLoop(upstream.head, head, for: self) {
+                return bytes.count
             } else {
                 try beginResponse(head, upstream, bytesBehind: bytes.count - used)
             }
@@ -333,19 +336,6 @@ extension HTTPConnection {
         if !channel.isWritable { upstream.channel.pauseReading() }
     }
 
-    /// Also restores the client's host and path in redirects and cookies.
-    private func responseRewrite(_ response: borrowing Head, _ bytes: Span<UInt8>) -> ResponseRewrite {
-        if !response.contains(.location), !response.contains(.refresh), !response.contains(.setCookie) { return responseEdits }
-        var rewrite = responseEdits
-        rewrite.strippedPrefix = withHeadBytes { StrippedPrefix(routed, head, $0, edits: exchange.edits) }
-        if let location = response.firstValue(of: .location) {
-            rewrite.strippedPrefix?.keepRedirectToOtherRoute(bytes.extracting(location)) { routeLength(of: $0) }
-        }
-        guard let host = head.hostRange else { return rewrite }
-        rewrite.hostRestoration = context.settings.hostRestoration(in: response) { input.withSpan(host) { [UInt8](copying: $0) } }
-        return rewrite
-    }
-
     private func beginResponse(_ bytes: Span<UInt8>, _ upstream: HTTPUpstream, bytesBehind: Int) throws(HTTPError) {
         let response = upstream.head
         let framing = try BodyFraming.response(response, to: head.method)
@@ -375,7 +365,7 @@ extension HTTPConnection {
         summary.status = response.status
         summary.cause = summary.status < 400 ? nil : UpstreamVerdict.cause(response, bytes, exchange.passage)
         willRespond(status: response.status, head: response, bytes: bytes)
-        var rewrite = responseRewrite(response, bytes)
+        var rewrite = AddressRestoration.rewrite(response, bytes, for: self)
         rewrite.keepsCause = summary.cause != nil
         rewrite.framing = outgoing
         rewrite.connection = connectionMode
@@ -594,7 +584,7 @@ extension HTTPConnection {
         summary.status = 101
         summary.wasUpgraded = true
         willRespond(status: 101, head: upstream.head, bytes: bytes)
-        var rewrite = responseRewrite(upstream.head, bytes)
+        var rewrite = AddressRestoration.rewrite(upstream.head, bytes, for: self)
         rewrite.connection = .upgrade
         HeadWriter.writeResponse(upstream.head, bytes, rewrite: rewrite, into: &context.scratch)
         context.flush(to: channel)

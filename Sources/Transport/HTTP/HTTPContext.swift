@@ -58,22 +58,29 @@ public struct HTTPSettings: Sendable {
     public var makesTraces = false
     /// The `Host` of every forwarded request; empty: as it came.
     public var hostHeader: [UInt8] = []
-    /// The service's own host and port, if redirects to them must lead to the client's `Host` instead.
+    /// The service's own host and port, which the client's `Host` replaces in redirects and cookies.
     public var serviceAddress: [UInt8] = []
+    /// Whether that is a loopback address. Redirects to it then stay.
+    public var isServiceLoopback = false
     /// The `Host` of a forwarded request that came with none, or with an empty one.
     public var missingHost: [UInt8] = []
     /// Whether the service is spoken to over TLS.
     public var isServiceSecure = false
     /// Put in front of the path of every forwarded request; no slash at its end.
     public var targetPrefix: [UInt8] = []
+    /// Whether the service's URL has a slash after that prefix.
+    public var prefixEndsInSlash = false
 
     public init() {}
 
-    /// What the client's `Host` replaces in a response. Nil if nothing does.
-    func hostRestoration(in response: Head, client: () -> [UInt8]) -> HostRestoration? {
+    var servicePath: ServicePath { ServicePath(prefix: targetPrefix, endsInSlash: prefixEndsInSlash) }
+
+    /// Whether the client's `Host` may replace something in the response.
+    func restoresHost(in response: Head, _ bytes: Span<UInt8>) -> Bool {
+        if !hostHeader.isEmpty { return true }
+        if serviceAddress.isEmpty { return false }
         let isRedirect = response.contains(.location) || response.contains(.refresh)
-        guard !hostHeader.isEmpty || isRedirect && !serviceAddress.isEmpty else { return nil }
-        return HostRestoration(service: hostHeader, address: serviceAddress, client: client(), isSecure: isServiceSecure)
+        return isRedirect && !isServiceLoopback || HostRestoration.hasCookieDomain(response, bytes)
     }
 }
 

@@ -39,14 +39,6 @@ public enum WebSocketUpgrade {
     }
 }
 
-extension Head {
-    /// Where the path lies in the request's bytes, without the query. Empty for an absolute target without a path.
-    public func path(in bytes: Span<UInt8>) -> Range<Int> {
-        for index in originTarget where bytes[index] == UInt8(ascii: "?") { return originTarget.lowerBound..<index }
-        return originTarget
-    }
-}
-
 /// Upgrades to bytes without framing, on our own endpoints.
 public enum RawUpgrade {
     /// Whether the request offers the protocol.

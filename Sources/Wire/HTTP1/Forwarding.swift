@@ -80,6 +80,12 @@ enum ForwardedFields {
 }
 
 extension Head {
+    /// Whether X-Forwarded-Proto says that the client used TLS.
+    public func isForwardedHTTPS(_ bytes: Span<UInt8>) -> Bool {
+        guard let scheme = firstValue(of: .xForwardedProto) else { return false }
+        return equalsIgnoringCase(bytes, scheme.prefix(5), "https")
+    }
+
     /// Who sent the request: the last of those who are said to have passed it on, from `peer` back, who is no proxy whose word
     /// counts. X-Forwarded-For says so, or Forwarded where there is none. Where that is no address, it is whoever wrote it. Nil:
     /// `peer` itself, of whom nothing else is known.

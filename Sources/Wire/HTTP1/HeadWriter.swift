@@ -52,6 +52,8 @@ public struct RequestRewrite: Sendable {
     /// A path without a slash at its end, put in front of the target's; `*` and the target of CONNECT have no path and
     /// stay as they are.
     public var targetPrefix: [UInt8] = []
+    /// Whether the path `/` becomes `targetPrefix` without a slash.
+    public var isPrefixBare = false
     /// The `Host` that it gets; empty: its own.
     public var host: [UInt8] = []
     /// Whether `x-piko-node` and `x-piko-forward` go along as they came: to a process of ours, which judges them.
@@ -74,8 +76,8 @@ public struct ResponseRewrite: Sendable {
     public var framing = BodyFraming.none
     /// For a service that names a host which the client can't use.
     public var hostRestoration: HostRestoration?
-    /// For a service behind a route that strips its path.
-    public var strippedPrefix: StrippedPrefix?
+    /// For a service that knows its pages by another path than the client does.
+    public var prefixMapping: PrefixMapping?
     /// Field lines of ours.
     public var fields: [UInt8] = []
     /// The Set-Cookie fields to leave out, by the offset of their names.
@@ -103,7 +105,7 @@ public enum HeadWriter {
         output.append(bytes.extracting(head.methodRange))
         output.append(0x20)
         let stripped = rewrite.routed?.strippedBytes ?? 0
-        writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, stripping: stripped, into: &output)
+        writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, isBare: rewrite.isPrefixBare, stripping: stripped, into: &output)
         output.append(" HTTP/1.1\r\n")
         let isHostKept = rewrite.host.isEmpty
         if !head.contains(.host) || !isHostKept {
@@ -118,7 +120,7 @@ public enum HeadWriter {
             switch field.known {
             case .other: !field.isConnectionNamed
             case .host: isHostKept
-            case .contentLength, .xPikoCredential, .xPikoExpect, .xPikoTenant, .xPikoHide: false
+            case .contentLength, .xPikoCredential, .xPikoExpect, .xPikoTenant, .xPikoHide, .xPikoPrefix: false
             case .xPikoForward, .xPikoNode: rewrite.keepsNode
             case .xForwardedFor, .xForwardedProto, .xForwardedHost, .forwarded, .xRealIP:
                 rewrite.client.isEmpty || rewrite.forwarding.keeps(field.known)
@@ -160,7 +162,7 @@ public enum HeadWriter {
         output.append(0x20)
         output.append(bytes.extracting(head.reason))
         output.append("\r\n")
-        let restores = rewrite.hostRestoration != nil || rewrite.strippedPrefix != nil
+        let restores = rewrite.hostRestoration != nil || rewrite.prefixMapping != nil
         copyFields(head, bytes, without: rewrite.droppedFields, into: &output) { field in
             switch field.known {
             case .other where rewrite.isPrivate: !field.isConnectionNamed && !PrivateResponse.isOverridden(by: field, bytes)
@@ -185,7 +187,8 @@ public enum HeadWriter {
         output.append("\r\n")
     }
 
-    /// Writes the fields that may name a host or a path that only the service knows. Agents restore hosts, and workers restore paths.
+    /// Writes the fields that may name a host or a path that only the service knows. The host comes first, because a full URL's path
+    /// is mapped only if it names the client's host.
     private static func writeRestored(
         _ head: Head, _ bytes: Span<UInt8>, _ rewrite: ResponseRewrite, into output: inout ByteBuffer
     ) {
@@ -193,12 +196,16 @@ public enum HeadWriter {
             if rewrite.droppedCookies.contains(field.name.lowerBound) || rewrite.droppedFields.contains(field.name.lowerBound) { continue }
             output.append(bytes.extracting(field.name))
             output.append(": ")
+            var value = ByteBuffer()
             if let host = rewrite.hostRestoration {
-                host.write(field.known, bytes.extracting(field.value), into: &output)
-            } else if let prefix = rewrite.strippedPrefix, field.known != .refresh {
-                prefix.write(field.known, bytes.extracting(field.value), into: &output)
+                host.write(field.known, bytes.extracting(field.value), into: &value)
             } else {
-                output.append(bytes.extracting(field.value))
+                value.append(bytes.extracting(field.value))
+            }
+            if let mapping = rewrite.prefixMapping {
+                mapping.write(field.known, value.span, into: &output)
+            } else {
+                output.append(value.span)
             }
             output.append("\r\n")
         }
@@ -228,13 +235,16 @@ public enum HeadWriter {
 
     /// Appends the target as `writeRequest` writes it.
     public static func writeTarget(_ head: Head, _ bytes: Span<UInt8>, stripping count: Int = 0, into output: inout ByteBuffer) {
-        writeTarget(head, bytes, prefix: Span(), stripping: count, into: &output)
+        writeTarget(head, bytes, prefix: Span(), isBare: false, stripping: count, into: &output)
     }
 
-    private static func writeTarget(
-        _ head: Head, _ bytes: Span<UInt8>, prefix: Span<UInt8>, stripping count: Int, into output: inout ByteBuffer
+    static func writeTarget(
+        _ head: Head, _ bytes: Span<UInt8>, prefix: Span<UInt8>, isBare: Bool, stripping count: Int, into output: inout ByteBuffer
     ) {
         switch head.targetForm {
+        case _ where isBare:
+            output.append(prefix)
+            output.append(bytes.extracting(head.originTarget.dropFirst()))
         case _ where count > 0:
             let rest = bytes.extracting(head.originTarget.dropFirst(count))
             output.append(prefix)

@@ -1,5 +1,5 @@
 // A service that got another `Host` than the client sent names that host in redirects and cookies, where the client can't use it.
-// Many devices name their own address in redirects, whatever `Host` they got.
+// Many devices name their own address there too, whatever `Host` they got.
 // This changes such fields back. Pure: a field's value goes in, its new value comes out.
 //
 // A redirect keeps its path and changes its authority. Its scheme is left out when it is the one that the service is spoken to with: the
@@ -12,14 +12,17 @@ public struct HostRestoration: Sendable {
     /// What the service got as `Host`, if that was not the client's.
     private let service: HostAndPort?
     private let address: HostAndPort?
+    /// A redirect to loopback can mean the visitor's machine, as after a login for a command-line program.
+    private let isLoopback: Bool
     /// What the client sent as `Host`.
     private let client: [UInt8]
     private let isSecure: Bool
 
     /// `address`: where the service listens. It and `service` may be empty. `isSecure`: the service is spoken to over TLS.
-    public init(service: [UInt8], address: [UInt8] = [], client: [UInt8], isSecure: Bool) {
+    public init(service: [UInt8], address: [UInt8] = [], isLoopback: Bool = false, client: [UInt8], isSecure: Bool) {
         self.service = service.isEmpty ? nil : HostAndPort(service.span)
         self.address = address.isEmpty ? nil : HostAndPort(address.span)
+        self.isLoopback = isLoopback
         self.client = client
         self.isSecure = isSecure
     }
@@ -37,16 +40,43 @@ public struct HostRestoration: Sendable {
         }
     }
 
-    private func writeLocation(_ value: Span<UInt8>, into output: inout ByteBuffer) {
-        guard !client.isEmpty, let url = AbsoluteURL(value) else { return output.append(value) }
+    /// What to do about a redirect that leads back to its own request once the host is restored. Nil for any other redirect.
+    /// `target`: the path and query that the service got.
+    public func loopHint(_ location: Span<UInt8>, target: [UInt8], isClientSecure: Bool) -> StaticString? {
+        guard let url = ownURL(location) else { return nil }
+        var rest = Array([UInt8](copying: location).dropFirst(url.authority.upperBound).prefix { $0 != UInt8(ascii: "#") })
+        if rest.first != UInt8(ascii: "/") { rest.insert(UInt8(ascii: "/"), at: 0) }
+        guard rest == target else { return nil }
+        let namesTLS = url.isSecure ?? isSecure
+        if namesTLS != isSecure {
+            guard namesTLS == isClientSecure else { return nil }
+            return namesTLS ? Self.needsHTTPS : Self.needsHTTP
+        }
+        // A service that names the very URL that it was asked for does so without Piko too.
+        let named = HostAndPort(location.extracting(url.authority))
+        let wasAsked = leads(named, withTLS: namesTLS, to: service ?? HostAndPort(client.span), ownsUsualPorts: false)
+        return wasAsked ? nil : Self.needsOwnHost
+    }
+
+    private static let needsOwnHost: StaticString =
+        "the service redirects to its own address; add --host-header rewrite to the agent, with a guard such as --basic-auth"
+    private static let needsHTTPS: StaticString = "the service redirects to HTTPS; give the agent its https:// address"
+    private static let needsHTTP: StaticString = "the service redirects to plain HTTP; give the agent its http:// address"
+
+    /// Nil unless the URL names the service.
+    private func ownURL(_ value: Span<UInt8>) -> AbsoluteURL? {
+        guard !client.isEmpty, let url = AbsoluteURL(value) else { return nil }
         let named = HostAndPort(value.extracting(url.authority))
         let namesTLS = url.isSecure ?? isSecure
+        if leads(named, withTLS: namesTLS, to: service, ownsUsualPorts: true) { return url }
         // Beside a service on a port of its own, the machine's usual ports belong to another program.
         let hasUsualPort = address?.port(isSecure: isSecure) == HostAndPort.usualPort(isSecure: isSecure)
-        let namesService = leads(named, withTLS: namesTLS, to: service, ownsUsualPorts: true)
-        guard namesService || leads(named, withTLS: namesTLS, to: address, ownsUsualPorts: hasUsualPort) else {
-            return output.append(value)
-        }
+        return !isLoopback && leads(named, withTLS: namesTLS, to: address, ownsUsualPorts: hasUsualPort) ? url : nil
+    }
+
+    private func writeLocation(_ value: Span<UInt8>, into output: inout ByteBuffer) {
+        guard let url = ownURL(value) else { return output.append(value) }
+        let namesTLS = url.isSecure ?? isSecure
         if namesTLS != isSecure { output.append(value.extracting(0..<url.authority.lowerBound - 2)) }
         output.append("//")
         output.append(client.span)
@@ -68,6 +98,11 @@ public struct HostRestoration: Sendable {
         output.append(value.extracting(url.upperBound..<value.count))
     }
 
+    /// Where the URL lies in the value of a Location or Refresh field.
+    static func url(in field: KnownHeader, _ value: Span<UInt8>) -> Range<Int> {
+        field == .refresh ? url(inRefresh: value) : 0..<value.count
+    }
+
     /// Where the URL lies in `5; url='URL'`. Browsers need neither the `url=` nor the quotes.
     private static func url(inRefresh value: Span<UInt8>) -> Range<Int> {
         var start = 0
@@ -84,13 +119,28 @@ public struct HostRestoration: Sendable {
     }
 
     private func writeCookie(_ value: Span<UInt8>, into output: inout ByteBuffer) {
-        guard let service, let domain = Self.domain(of: value), HostAndPort(value.extracting(domain)).host == service.host else {
+        guard !client.isEmpty, let domain = Self.domain(of: value), isOwn(domain: HostAndPort(value.extracting(domain)).host) else {
             output.append(value)
             return
         }
         output.append(value.extracting(0..<domain.lowerBound))
         output.append(HostAndPort(client.span).host.span)
         output.append(value.extracting(domain.upperBound..<value.count))
+    }
+
+    private func isOwn(domain: [UInt8]) -> Bool {
+        if domain == service?.host { return true }
+        // The service may share a cookie with the public host's siblings on purpose.
+        return domain == address?.host && !CookieDomain.covers(domain, HostAndPort(client.span).host)
+    }
+
+    /// Whether one of the response's cookies has a `Domain`.
+    public static func hasCookieDomain(_ response: Head, _ bytes: Span<UInt8>) -> Bool {
+        guard response.contains(.setCookie) else { return false }
+        for field in response.fields where field.known == .setCookie {
+            if domain(of: bytes.extracting(field.value)) != nil { return true }
+        }
+        return false
     }
 
     /// Where the value of the attribute `Domain` lies, without the dot that it may begin with (RFC 6265 section 5.2.3).

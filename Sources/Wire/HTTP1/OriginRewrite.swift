@@ -58,9 +58,7 @@ public struct OriginRewrite: Sendable {
             url.names(bytes.extracting(host), in: bytes.extracting(range))
         else { return nil }
         // A page without TLS must not pass for the site with TLS. The reverse is normal behind a balancer that ends TLS.
-        if !isSecure, let scheme = head.firstValue(of: .xForwardedProto), equalsIgnoringCase(bytes, scheme.prefix(5), "https") {
-            return nil
-        }
+        if !isSecure, head.isForwardedHTTPS(bytes) { return nil }
         return range.dropFirst(url.authority.upperBound)
     }
 }

@@ -6,39 +6,44 @@ import PikoText
 
 /// The prefix of one request.
 public struct StrippedPrefix: Sendable {
-    /// As the client spelled it, without a final slash.
-    private let prefix: [UInt8]
-    private let host: [UInt8]
-    /// The request's path is only the prefix. Its client resolves relative URLs one level above the service's root.
-    private var lacksSlash: Bool { servicePath.isEmpty }
+    private var restoring: PrefixMapping
     /// The request's path without the prefix.
-    private let servicePath: ArraySlice<UInt8>
-    private var keepsLocation = false
+    private let servicePath: [UInt8]
 
     private static let slash = UInt8(ascii: "/")
 
     /// Nil unless the route strips something. Also nil if a header rule names the prefix, because the service then adds it.
     public init?(_ routed: RoutedRequest?, _ request: Head, _ bytes: Span<UInt8>, edits: FieldEdits? = nil) {
         guard let count = routed?.strippedBytes, count > 0, !Self.isSet(by: edits) else { return nil }
-        prefix = [UInt8](copying: bytes.extracting(request.originTarget.prefix(count)))
-        host = [UInt8](copying: bytes.extracting(request.hostRange ?? 0..<0))
-        servicePath = Self.path(of: bytes.extracting(request.originTarget), from: count)
+        // As the client spelled it, without a final slash.
+        let prefix = [UInt8](copying: bytes.extracting(request.originTarget.prefix(count)))
+        servicePath = [UInt8](copying: bytes.extracting(request.path(in: bytes).dropFirst(count)))
+        restoring = PrefixMapping(from: [], to: prefix, for: request, bytes)
+        // A service or agent that knows the prefix has added it already. Piko's own paths, such as the logout, exist only at the root.
+        restoring.keptPrefixes = [prefix, Array("/_piko".utf8)]
+        // A client that asked for only the prefix resolves relative URLs one level above the service's root.
+        if servicePath.isEmpty { restoring.relativeBase = [Self.slash] }
     }
 
-    /// Keeps a redirect that is meant for another route of the host, as from an API's login to the front end.
-    /// `routeLength` gives the bytes of a path that its route matches; nil without a route.
-    public mutating func keepRedirectToOtherRoute(_ location: Span<UInt8>, routeLength: ([UInt8]) -> Int?) {
-        let url = AbsoluteURL(location)
-        let path = Self.path(of: location, from: url?.authority.upperBound ?? 0)
+    /// Puts the prefix back. `routeLength` gives the bytes of a path that its route matches; nil without a route.
+    public func mapping(for response: Head, _ bytes: Span<UInt8>, routeLength: ([UInt8]) -> Int?) -> PrefixMapping {
+        var mapping = restoring
+        for field in [KnownHeader.location, .refresh] {
+            guard let range = response.firstValue(of: field) else { continue }
+            let value = bytes.extracting(range)
+            if leadsToOtherRoute(value.extracting(HostRestoration.url(in: field, value)), routeLength) { mapping.keptFields.append(field) }
+        }
+        return mapping
+    }
+
+    /// Whether a redirect is meant for another route of the host, as from an API's login to the front end.
+    private func leadsToOtherRoute(_ url: Span<UInt8>, _ routeLength: ([UInt8]) -> Int?) -> Bool {
+        let path = PrefixMapping.path(of: url)
         // Many services write a full URL to add or remove a final slash.
-        let changesSlash = !lacksSlash && (path == servicePath + [Self.slash] || path + [Self.slash] == servicePath)
-        guard !changesSlash, let length = routeLength(Array(path)) else { return }
+        let changesSlash = !servicePath.isEmpty && (path == servicePath + [Self.slash] || path + [Self.slash] == servicePath)
+        guard !changesSlash, let length = routeLength(path) else { return false }
         // A route for the whole host matches any path, so only a full URL shows that the service means it.
-        keepsLocation = length > 0 || url?.isSecure != nil
-    }
-
-    private static func path(of url: Span<UInt8>, from start: Int) -> ArraySlice<UInt8> {
-        [UInt8](copying: url).dropFirst(start).prefix { !"?#".utf8.contains($0) }
+        return length > 0 || AbsoluteURL(url)?.isSecure != nil
     }
 
     /// The Location line that sends a browser from /app to /app/. Nil for other requests, because API clients may not follow redirects.
@@ -71,39 +76,5 @@ public struct StrippedPrefix: Sendable {
         output.append("X-Forwarded-Prefix: ")
         output.append(prefix)
         output.append("\r\n")
-    }
-
-    /// Appends the value of a Location or Set-Cookie field as the client should see it.
-    func write(_ field: KnownHeader, _ value: Span<UInt8>, into output: inout ByteBuffer) {
-        guard let start = field == .location ? pathStart(location: value) : pathStart(cookie: value) else { return output.append(value) }
-        output.append(value.extracting(first: start))
-        output.append(prefix.span)
-        if start == value.count || value[start] != Self.slash { output.append(Self.slash) }
-        output.append(value.extracting(droppingFirst: start))
-    }
-
-    /// Where the prefix belongs; nil if the value is right as it is.
-    private func pathStart(location: Span<UInt8>) -> Int? {
-        if keepsLocation { return nil }
-        let url = AbsoluteURL(location)
-        let start = url?.authority.upperBound ?? 0
-        let path = Self.path(of: location, from: start)
-        if let url { return url.names(host.span, in: location) && needsPrefix(path) ? start : nil }
-        if path.first == Self.slash { return needsPrefix(path) ? 0 : nil }
-        let hasScheme = path.prefix { $0 != Self.slash }.contains(UInt8(ascii: ":"))
-        return lacksSlash && !path.isEmpty && !hasScheme ? 0 : nil
-    }
-
-    /// `Path=/` stays: it covers the route, and __Host- cookies need it.
-    private func pathStart(cookie: Span<UInt8>) -> Int? {
-        guard let range = HostRestoration.attribute("path=", of: cookie), range.count > 1, cookie[range.lowerBound] == Self.slash
-        else { return nil }
-        return needsPrefix([UInt8](copying: cookie)[range]) ? range.lowerBound : nil
-    }
-
-    /// A service that knows its prefix has added it already. Piko's own paths, such as the logout, exist only at the root.
-    private func needsPrefix(_ path: ArraySlice<UInt8>) -> Bool {
-        let folder = PercentText.decodeLeniently(path) + [Self.slash]
-        return !folder.starts(with: PercentText.decodeLeniently(prefix) + [Self.slash]) && !folder.starts(with: "/_piko/".utf8)
     }
 }

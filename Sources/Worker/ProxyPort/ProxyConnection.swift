@@ -199,7 +199,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     /// Tells a sibling or node what this worker has decided.
     private var targetFields: [UInt8] {
-        guard let upgrade = request.target.tcp else { return request.target.nameField }
+        guard let upgrade = request.target.tcp else { return request.target.nameField + RoutePrefix.line(of: self) }
         return request.target.nameField + upgrade.earlyDataField(self) + (ZeroCopy.isPermitted(by: self) ? ZeroCopy.permissionField : [])
     }
 

@@ -6,6 +6,8 @@ import re
 
 from ._http import Head
 
+REDIRECTS = (301, 302, 303, 307, 308)
+
 
 def _own_origin(request: Head) -> re.Pattern[str]:
     # A page without TLS must not pass for the site with TLS.
@@ -54,11 +56,16 @@ def rewrite_origin(request: Head, service_host: str) -> None:
             request.replace(name, f"http://{service_host}{match.string[match.end():]}")
 
 
+def _url_pattern(host: str) -> str:
+    """Matches a URL up to its path, if it names that host and port."""
+    name, port = re.findall(r"^(.*?)(?::([0-9]+))?$", host)[0]
+    own_port = f":0*{port}" if port and int(port) != 80 else "(?::0*80)?"
+    return rf"(?:https?:)?//{re.escape(name)}{own_port}(?=[/?#'\"]|$)"
+
+
 def restore_redirects(response: Head, service_host: str, public_host: str) -> None:
     """Keeps redirects at the public address."""
-    name, port = re.findall(r"^(.*?)(?::([0-9]+))?$", service_host)[0]
-    own_port = f":0*{port}" if port and int(port) != 80 else "(?::0*80)?"
-    url = rf"(?:https?:)?//{re.escape(name)}{own_port}(?=[/?#'\"]|$)"
+    url = _url_pattern(service_host)
     before_url = {"location": "", "refresh": r"[0-9.;, \t]*(?:url[= \t]*)?['\"]?"}
     for index, (key, value) in enumerate(response.fields):
         if key.lower() in before_url and (found := re.match(f"({before_url[key.lower()]}){url}", value, re.IGNORECASE)):
@@ -66,11 +73,35 @@ def restore_redirects(response: Head, service_host: str, public_host: str) -> No
             response.fields[index] = (key, f"{found[1]}//{public_host}{value[found.end():]}")
 
 
-def restore_host(response: Head, service_host: str, public_host: str) -> None:
-    """Keeps redirects and cookies at the public address."""
-    restore_redirects(response, service_host, public_host)
-    name = re.sub(r":[0-9]+$", "", service_host)
-    domain = re.compile(rf";\s*domain=\.?{re.escape(name)}\s*(?=;|$)", re.IGNORECASE)
+def restore_cookies(response: Head, service_host: str) -> None:
+    """Keeps cookies at the public address. Without a Domain, a cookie belongs to the visitor's host."""
+    domain = re.compile(rf";\s*domain=\.?{re.escape(_name(service_host))}\s*(?=;|$)", re.IGNORECASE)
     for index, (key, value) in enumerate(response.fields):
         if key.lower() == "set-cookie":
             response.fields[index] = (key, domain.sub("", value))
+
+
+def covers(service_host: str, public_host: str) -> bool:
+    """Whether a cookie for the service's host is valid at the public host too."""
+    return f".{_name(public_host)}".lower().endswith(f".{_name(service_host)}".lower())
+
+
+def loop_hint(request: Head, response: Head, location: str, asked_host: str) -> str | None:
+    """The remedy if restoring `location` has made the response lead back to its own request. It follows HostRestoration.swift."""
+    method, target, _ = request.line.split(" ")
+    restored = response.get("Location")
+    if method != "GET" or response.status not in REDIRECTS or response.get("Set-Cookie") or restored == location:
+        return None
+    rest = restored.partition("#")[0][len(f"//{request.get('Host')}"):]
+    if (rest if rest.startswith("/") else f"/{rest}") != target:
+        return None
+    if location.lower().startswith("https:"):
+        return "the service redirects to HTTPS; give its https:// address to the Linux agent"
+    # A service that names the very URL that it was asked for does so without Piko too.
+    if re.match(_url_pattern(asked_host), location, re.IGNORECASE):
+        return None
+    return "the service redirects to its own address; add --host-header rewrite, with a guard such as --basic-auth"
+
+
+def _name(host: str) -> str:
+    return re.sub(r":[0-9]+$", "", host)

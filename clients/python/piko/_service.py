@@ -12,7 +12,7 @@ from http import HTTPStatus
 
 from ._base import Error, log, printable
 from ._channel import Channel, copy, dial, relay, together, within
-from ._host_header import HostAdvice, restore_host, restore_redirects, rewrite_origin
+from ._host_header import HostAdvice, covers, loop_hint, restore_cookies, restore_redirects, rewrite_origin
 from ._http import REQUEST_LINE, STATUS_LINE, Head, body
 from ._server import URL
 from ._session import Stream
@@ -119,16 +119,24 @@ class HTTPService(TCPService):
             response.fields.append(("Connection", "close"))
             if self._credentials:
                 keep_private(response)
-        # A redirect to loopback can mean the visitor's machine.
-        if not self.address.is_loopback:
-            restore_redirects(response, self.address.authority, request.get("Host"))
-        if self._host:
-            restore_host(response, self._host, request.get("Host"))
-        elif self._advice.is_due(request, response.status):
+        if not self._host and self._advice.is_due(request, response.status):
             remedy = 'add --host-header rewrite, or host_header="rewrite" in a program'
             log.warning(
                 "The service answered %d. If it is a development server that refuses its public name, %s. "
                 "The service may then trust every visitor as local, so add a guard such as --basic-auth.", response.status, remedy)
+
+    def restore_host(self, response: Head, request: Head) -> str | None:
+        """Puts the public host into redirects and cookies. Returns the remedy if a redirect would then loop."""
+        public, location = request.get("Host"), response.get("Location")
+        # A redirect to loopback can mean the visitor's machine.
+        if not self.address.is_loopback:
+            restore_redirects(response, self.address.authority, public)
+        if not covers(self.address.authority, public):
+            restore_cookies(response, self.address.authority)
+        if self._host:
+            restore_redirects(response, self._host, public)
+            restore_cookies(response, self._host)
+        return loop_hint(request, response, location, self._host or public)
 
 
 def keep_private(response: Head) -> None:
@@ -182,6 +190,9 @@ class Exchange:
         except OSError as error:
             log.warning("%s sent no response: %s", self._service.address.host_and_port, error)
             return await self.refuse(502, "upstream unreachable", ("x-piko-cause", "service_disconnected"))
+        if hint := self._service.restore_host(response, self.request):
+            log.warning("%s redirects in a loop: %s", self._service.address.host_and_port, hint)
+            return await self.refuse(502, "the service redirects in a loop", ("x-piko-hint", hint))
         self._service.adapt_response(response, self.request)
         await self._begin_response(response)
         if self._is_upgraded:

@@ -32,7 +32,7 @@ function connectionFlags(request, service, { http_version: version, tls = {} }) 
 /** A shell command that sends the request straight to the service. `config` is the listener's, from /api/tunnels. */
 export function curl(request, service, host, config = {}) {
   const data = toLatin1(body(request));
-  const origin = service.startsWith('unix:') ? 'http://localhost' : service.replace(/^h2c:/, 'http:');
+  const origin = service.startsWith('unix:') ? 'http://localhost' : service.replace(/^h2c:/, 'http:').replace(/\/$/, '');
   const method = request.method === 'HEAD' ? '--head' : `-X ${quote(request.method)}`;
   const words = [`curl --globoff --path-as-is ${method} ${quote(url(request, origin))}`, ...connectionFlags(request, service, config)];
   // Without this, curl adds headers that the request did not have.

@@ -44,7 +44,8 @@ final class Visit {
 
     /// Prepares the request for an agent. Only this last step names the visitor in headers.
     static func prepareForAgent(_ client: ProxyConnection) {
-        let statement = statement(client) + BalancingField.line(forAgentOf: client) + hidingField(forAgentOf: client)
+        let forListener = BalancingField.line(forAgentOf: client) + hidingField(forAgentOf: client) + RoutePrefix.line(forAgentOf: client)
+        let statement = statement(client) + forListener
         guard let visit = client.request.visit else {
             var edits = FieldEdits()
             edits.identity = statement
