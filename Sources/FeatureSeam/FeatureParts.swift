@@ -65,7 +65,7 @@ package protocol FeatureRoutes: AnyObject {
 
     var localEndpoints: [String] { get }
     var localTunnelCount: Int { get }
-    /// The endpoint's sessions, or 1 if it has only data connections.
+    /// The endpoint's sessions at this node.
     func localCount(_ endpoint: String) -> UInt32
     func hasLocalSession(_ endpoint: String) -> Bool
     func contains(worker: UInt32, tunnel: UInt64) -> Bool

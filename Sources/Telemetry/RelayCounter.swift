@@ -11,6 +11,7 @@ public enum RelayCounter: Int, CaseIterable, Sendable {
     /// Not a count: when the worker last answered a ping, in nanoseconds.
     case heartbeat = 443
     case malformedLinks = 444
+    case dataRedials = 447
 }
 
 extension Counters {
@@ -33,5 +34,9 @@ extension MetricsText {
         metrics.counter(
             "piko_node_links_malformed_total", "Links between nodes that were closed because of a malformed frame.",
             slot(snapshot, RelayCounter.malformedLinks.rawValue))
+        metrics.counter(
+            "piko_direct_redials_total",
+            "Data connections closed at once, because their endpoint has several tunnels and their own is at another node.",
+            slot(snapshot, RelayCounter.dataRedials.rawValue))
     }
 }

@@ -86,6 +86,8 @@ public struct Upgraded {
     package var permitsZeroCopy = false
     package var hasAddressList = false
     package var isHome = false
+    /// Whether the node would not use this data connection (`Direct.redial`).
+    package var asksToRedial = false
     /// Whether the server marks the requests that came through another worker or node.
     package var marksDetours = false
     /// Whether an HTTP proxy has changed the request.
@@ -340,6 +342,7 @@ public final class UpgradeClient: ChannelDelegate {
         result.hasAddressList = Direct.names(head, bytes, .xPikoTransport, Direct.addressList)
         result.marksDetours = Direct.names(head, bytes, .xPikoTransport, Direct.shortcut)
         result.isHome = Direct.names(head, bytes, .xPikoTransport, Direct.home)
+        result.asksToRedial = Direct.names(head, bytes, .xPikoTransport, Direct.redial)
         result.wasRewritten = Direct.names(head, bytes, .xPikoTransport, Direct.rewritten)
         result.answersProbes = Direct.names(head, bytes, .xPikoTransport, Direct.probes)
         result.answersEchoes = Direct.names(head, bytes, .xPikoTransport, Direct.echoes)

@@ -133,12 +133,14 @@ final class ControlClient: MessageDelegate {
             known.listeners.list = ListenerList(fields)
             known.wasLostInDrain = fields.has(.lostInDrain)
             if worker.routes.isOutdated(known) { known.noteLoss(at: loop.now) }
+            worker.data.routeKnown(known)
             worker.streams.routeKnown(known)
             for request in waiting { request.goOn(.answer) }
             worker.routes.forgetIfEmpty(known)
             worker.tunnels.stranded.answered(endpoint, lostFor: lostFor.map { .milliseconds($0) }, admitsOurs: fields.has(.stranded))
         case .routeChanged(let endpoint, _):
             worker.routes.changed(endpoint)
+            worker.data.routeChanged(endpoint)
             worker.tunnels.askAgents(of: endpoint)
         case .registered(let tunnel):
             worker.tunnels.registrationAnswered(tunnel, refusal: nil)

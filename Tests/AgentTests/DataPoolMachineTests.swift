@@ -56,6 +56,30 @@ import PikoWire
         #expect(pool.machine.nextDeadline == .never)
     }
 
+    @Test func redialsEightTimesInARowAndThenWaits() {
+        var pool = Pool()
+        var waits: [Duration] = []
+        #expect(pool.machine.handle(.missed, now: pool.now) == 1)
+        for _ in 0..<4 {
+            let dials = (0..<9).map { _ in pool.machine.handle(.askedToRedial, now: pool.now) }
+            #expect(dials == [1, 1, 1, 1, 1, 1, 1, 1, 0])
+            #expect(pool.machine.handle(.missed, now: pool.now) == 0)
+            waits.append(pool.machine.nextDeadline - pool.now)
+            pool.now = pool.machine.nextDeadline
+            #expect(pool.machine.handle(.tick, now: pool.now) == 1)
+        }
+        #expect(waits[3] > waits[0] * 2 && pool.machine.earlyCloses == 0)
+    }
+
+    @Test func aConnectionThatOpensRenewsTheRedials() {
+        var pool = Pool()
+        for _ in 0..<4 {
+            #expect(pool.machine.handle(.missed, now: pool.now) == 1)
+            for _ in 0..<8 { #expect(pool.machine.handle(.askedToRedial, now: pool.now) == 1) }
+            #expect(pool.machine.handle(.opened, now: pool.now) == 0)
+        }
+    }
+
     @Test func opensNoneWithoutAGrant() {
         var machine = DataPoolMachine(seed: 1)
         let now = Instant(nanoseconds: 0)

@@ -503,7 +503,7 @@ def test_defect_2_an_endpoint_stays_while_one_of_its_agents_leaves(clusters, tun
 # ---- Data connections ----
 
 @pytest.mark.also_tls
-def test_data_connections_at_another_node_are_tunnels_there(clusters, tunnel, peers, endpoint, host, transport):
+def test_data_connections_at_another_node_serve_there(clusters, tunnel, peers, endpoint, host, transport):
     if transport != "direct":
         pytest.skip("about data connections")
     a, b, c = clusters.start(3, arguments=KEYS)
@@ -517,8 +517,8 @@ def test_data_connections_at_another_node_are_tunnels_there(clusters, tunnel, pe
     pool = peers.call(join())
     try:
         assert pool.idle == 3
-        for node in (a, c):
-            knows(node, endpoint, n2=1)
+        for node in (a, b, c):
+            knows(node, endpoint, n1=1, n2=0)
         for number in range(20):
             assert request(b.proxy, host=host).status == 200
         assert metric(b, "piko_proxy_remote_requests_total") == 0 and len(pool.clients) > 0
@@ -560,7 +560,7 @@ def test_one_agent_behind_a_balancer_serves_both_nodes(clusters, real_agent, ser
             wait_until(lambda: all(metric(node, "piko_direct_connections") > 0 for node in (a, b)), 30 * SLOW,
                        lambda: f"{[metric(node, 'piko_direct_connections') for node in (a, b)]}")
             for node in (a, b):
-                knows(node, endpoint, n1=1, n2=1)
+                assert sum((endpoints(node, id) or {}).get(endpoint, 0) for id in ("n1", "n2")) == 1
         finally:
             for load in loads:
                 load.stop()

@@ -9,6 +9,7 @@ from peer import direct, http1, http2
 from peer.agent import Agent
 from peer.http1 import wait_until
 from programs import SLOW, metric
+from support import releases
 from support.fleets import CLUSTER_KEY
 from support.logins import WEBSOCKET
 from support.reload import changed
@@ -24,7 +25,6 @@ class Busy:
         self.peers, self.home, self.node = peers, home, node
         reader, writer, _ = peers.call(direct.open_data(node.upstream, agent.endpoint, agent.answer["x-piko-credential"]))
         self.stream = direct.TcpStream(reader, writer)
-        wait_until(lambda: endpoints(home, node.id), 15 * SLOW, "the route to the data connection")
         self.client = send(node, host, "GET", WEBSOCKET)
         peers.call(self.stream.read_until(b"\r\n\r\n"))
 
@@ -70,9 +70,9 @@ def busy(clusters, peers, endpoint, host):
         yield made
 
 
-def queue_behind(busy, entrance, tunnel, endpoint, host):
+def queue_behind(busy, tunnel, endpoint, host):
     """Sends a request that waits for the busy connection. Then the agent returns to n1."""
-    client = send(entrance, host, "POST", body=BODY)
+    client = send(busy.node, host, "POST", body=BODY)
     wait_until(lambda: metric(busy.node, "piko_proxy_requests_in_flight") == 2, 10 * SLOW, "the waiting request")
     agent = tunnel(busy.home)
     wait_until(lambda: endpoint in (endpoints(busy.node, "n1") or {}), 15 * SLOW, "the route to n1")
@@ -89,25 +89,33 @@ def assert_served_once(client, service):
 @pytest.mark.also_tls
 @pytest.mark.parametrize("end", ENDS)
 def test_a_waiting_request_goes_elsewhere_when_the_connection_is_gone(busy, tunnel, endpoint, host, end):
-    waiting = queue_behind(busy, busy.node, tunnel, endpoint, host)
+    waiting = queue_behind(busy, tunnel, endpoint, host)
     ENDS[end](busy)
     assert_served_once(*waiting)
 
 
 @pytest.mark.also_tls
-def test_a_request_from_another_node_does_not_wait_for_a_long_response(busy, tunnel, endpoint, host):
-    assert_served_once(*queue_behind(busy, busy.home, tunnel, endpoint, host))
+def test_a_request_stops_waiting_when_the_endpoint_has_two_tunnels(busy, tunnel, endpoint, host):
+    client, service = queue_behind(busy, tunnel, endpoint, host)
+    tunnel(busy.home, service)
+    assert_served_once(client, service)
 
 
 @pytest.mark.soak
 @pytest.mark.also_tls
 def test_a_request_finds_the_session_among_many_busy_nodes(clusters, peers, tunnel, endpoint, host):
-    entrance, home, *others = clusters.start(10, arguments=[*CLUSTER_KEY, "--proxy.reconnect-wait", "0s"])
+    """Nodes of the previous release announce their data connections."""
+    flags = [*CLUSTER_KEY, "--proxy.reconnect-wait", "0s"]
+    previous = releases.built(releases.PREVIOUS) / "piko"
+    entrance, home = clusters.start(2, arguments=flags)
+    others = [clusters.node(join=[home], arguments=flags, command=lambda _, *words: [previous, *words]) for _ in range(8)]
+    wait_all_active([entrance, home, *others])
     agent = peers.call(Agent.connect(home.upstream, endpoint, transport="direct"))
     peers.call(agent.abort())
     with contextlib.ExitStack() as stack:
         for node in others:
             stack.callback(Busy(peers, entrance, node, agent, host).close)
+            wait_until(lambda: endpoints(entrance, node.id), 15 * SLOW, "the route to the data connection")
         service = tunnel(home).handler
         wait_until(lambda: endpoints(entrance, home.id), 15 * SLOW, "the route to the session")
         clients = [stack.enter_context(send(entrance, host, "POST", body=BODY)) for _ in range(20)]

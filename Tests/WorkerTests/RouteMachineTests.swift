@@ -135,11 +135,34 @@ import Testing
             events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.timedOut)),
         Row(
             name: "data connections stay busy for another node", hop: .proven,
-            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.backToNode)),
+            events: [.arrived, .routesKnown, .noStream(mayOpen: true)], facts: facts { $0.dataConnections = 1 },
+            wanted: .refuse(.backToNode)),
         Row(
             name: "data connections stay busy for another node, relayed", relaying: .once, hop: .proven,
-            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 },
-            wanted: .refuse(.backToSibling)),
+            events: [.arrived, .noStream(mayOpen: true)], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.backToSibling)),
+        Row(name: "foreign data connections, without a count", facts: facts { $0.needsTunnelCount = true }, wanted: .ask),
+        Row(name: "the same, relayed", relaying: .once, facts: facts { $0.needsTunnelCount = true }, wanted: .ask),
+        Row(
+            name: "the same, and the answer was not kept", relaying: .once, events: [.arrived, .routesKnown],
+            facts: facts { $0.needsTunnelCount = true }, wanted: .refuse(.backToSibling)),
+        Row(
+            name: "the same, beside a session",
+            facts: facts {
+                $0.needsTunnelCount = true
+                $0.tunnels = 1
+            }, wanted: .serveHere),
+        Row(
+            name: "a sibling has data connections of the only tunnel", hop: .proven,
+            facts: facts {
+                $0.workers = [entry(2, tunnels: 0, hasData: true)]
+                $0.isDirect = true
+            }, wanted: .relay(to: 2)),
+        Row(
+            name: "a sibling has data connections of one of several tunnels", hop: .proven,
+            facts: facts {
+                $0.workers = [entry(2, tunnels: 0, hasData: true)]
+                $0.hasSeveralTunnels = true
+            }, wanted: .refuse(.backToNode)),
         Row(
             name: "the agent stays full for another node", hop: .proven,
             events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.tunnels = 1 }, wanted: .refuse(.timedOut)),
@@ -344,6 +367,8 @@ import Testing
                 if chance(70) { $0.workers = chance(50) ? [] : [RouteMachineTests.entry(2, tunnels: chance(80) ? 1 : 0, hasData: true)] }
                 $0.hasEndingWorkers = chance(10)
                 $0.hasNodes = chance(30)
+                $0.needsTunnelCount = $0.workers == nil && chance(30)
+                $0.hasSeveralTunnels = chance(30)
                 $0.lostAt = chance(30) ? now : nil
                 $0.hasBody = chance(50)
                 $0.canMove = chance(50)

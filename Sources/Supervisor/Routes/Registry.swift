@@ -59,9 +59,7 @@ final class Registry {
         // Nothing waits for a data pool's registration, so it gets no answer.
         case .added(let version) where kind == .dataConnections: localChanged(.dataPool, of: endpoint, version: version, before: before)
         case .added(let version):
-            // Data connections alone may be all that is left of an agent that has stopped.
-            let sessions = routes.lookup(endpoint).entries.reduce(0) { $0 + UInt64($1.tunnels) }
-            let others = sessions - 1 + UInt64(routes.remote.listeners(of: endpoint))
+            let others = UInt64(before) + UInt64(routes.remote.listeners(of: endpoint))
             var fields = accepted()
             if others > 0 { fields.set(.otherTunnels, number: others) }
             // The agent hears that it is served only after the workers with an outdated route have been told.
@@ -89,7 +87,7 @@ final class Registry {
 
     private func localChanged(_ change: RouteWatchers.Change, of endpoint: String, version: UInt64, before: UInt32) {
         tellWorkers(change, of: endpoint, version: version)
-        if change == .agents || routes.localCount(endpoint) != before { tellCount(endpoint, before: before) }
+        if change == .agents { tellCount(endpoint, before: before) }
         publish()
     }
 

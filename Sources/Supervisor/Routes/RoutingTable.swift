@@ -209,19 +209,18 @@ struct RoutingTable {
         return version
     }
 
-    /// How many agents listen here, as other nodes are told: sessions, or, when there are none, that there are data connections.
+    /// How many agents listen here, as other nodes are told. Data connections don't count: behind a load balancer, one agent has them everywhere.
     func localCount(_ endpoint: String) -> UInt32 {
         guard let route = routes[endpoint] else { return 0 }
         return Self.localCount(route)
     }
 
-    private static func localCount(_ route: Route) -> UInt32 {
-        let sessions = route.entries.reduce(0) { $0 &+ $1.tunnels }
-        return sessions > 0 ? sessions : route.entries.contains { $0.hasData } ? 1 : 0
-    }
+    private static func localCount(_ route: Route) -> UInt32 { route.entries.reduce(0) { $0 &+ $1.tunnels } }
 
-    /// Every endpoint of this node with its `localCount`.
-    var localCounts: [(endpoint: String, count: UInt32)] { routes.map { ($0.key.text, Self.localCount($0.value)) } }
+    /// Every endpoint that has a session at this node, with its `localCount`.
+    var localCounts: [(endpoint: String, count: UInt32)] {
+        routes.map { (endpoint: $0.key.text, count: Self.localCount($0.value)) }.filter { $0.count > 0 }
+    }
 
     /// The endpoints of which the worker has something.
     func endpoints(of worker: UInt32) -> Set<ExactName> { Set((registered[worker] ?? [:]).values.map { ExactName($0.endpoint) }) }

@@ -16,6 +16,8 @@ struct DataPoolMachine {
         var openingMax = 64
         /// The search for a reserve pauses after this many connections, until the next stream or session.
         var reserveMax = 64
+        /// After this many redials in a row, it waits as after a failure.
+        var redialsMax = 8
         /// Without demand for so long, none is kept; the busiest second is forgotten after one to two times as long.
         var demandLife: Duration = .seconds(60)
         /// Waits after a refused or failed connection.
@@ -37,6 +39,8 @@ struct DataPoolMachine {
         case released
         case opened
         case openFailed
+        /// An attempt reached a node that would not use the connection. A load balancer may send the next one elsewhere.
+        case askedToRedial
         /// An attempt of an earlier session failed: that says nothing of this one.
         case openOutdated
         /// A connection ended; whether it waited.
@@ -67,6 +71,7 @@ struct DataPoolMachine {
     private var blockedUntil: Instant?
     /// The pauses in a row that `closedEarly` has caused. While there are any, a connection that opens proves nothing.
     private(set) var earlyCloses = 0
+    private var redials = 0
     private var isStopped = false
     /// While this is set, one connection after another is opened, even without demand.
     var lacksReserve = false
@@ -100,6 +105,7 @@ struct DataPoolMachine {
             self.server = server
             reserveMisses = 0
             earlyCloses = 0
+            redials = 0
             backoff.reset()
             blockedUntil = nil
         case .missed:
@@ -128,10 +134,16 @@ struct DataPoolMachine {
             reserveMisses = lacksReserve ? reserveMisses + 1 : 0
             opening -= 1
             idle += 1
+            redials = 0
             if earlyCloses == 0 {
                 backoff.reset()
                 blockedUntil = nil
             }
+        case .askedToRedial:
+            reserveMisses = lacksReserve ? reserveMisses + 1 : 0
+            opening -= 1
+            least = 1
+            countRedial(now)
         case .openOutdated: opening -= 1
         case .openFailed:
             opening -= 1
@@ -151,6 +163,14 @@ struct DataPoolMachine {
         }
         if seeksReserve, opening == 0 { least = 1 }
         return open(atLeast: least, atMost: allowed, now)
+    }
+
+    private mutating func countRedial(_ now: Instant) {
+        guard blockedUntil == nil else { return }
+        redials += 1
+        guard redials > limits.redialsMax else { return }
+        redials = 0
+        blockedUntil = now + backoff.next()
     }
 
     private mutating func noteDemand(_ now: Instant) {

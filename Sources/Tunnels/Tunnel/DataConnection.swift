@@ -172,10 +172,10 @@ final class DataConnection: ChannelDelegate, StreamOwner {
 
     func exchangeBegan() {
         beUsed()
-        if pool.level < level { closeAfterExchange() }
+        if pool.level < level || !pool.isHealthy { closeAfterExchange() }
     }
 
-    /// Lighter traffic would keep the connection open for ever. The response announces the close, so that no request can cross it.
+    /// Traffic would keep the connection open for ever. The response announces the close, so that no request can cross it.
     private func closeAfterExchange() {
         guard case .serving(let connection as HTTPConnection) = state, !connection.head.upgradePresent, connection.dedicated == nil,
             !connection.withHeadBytes({ ConnectionLogin.isAttempted(connection.head, $0) })

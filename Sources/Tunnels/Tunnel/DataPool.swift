@@ -54,6 +54,8 @@ final class DataPool {
     private(set) var isStopping = false
     /// Whether the server must have heard of that.
     private(set) var hasSettled = false
+    /// Only the session's node hears of the service's health. Other nodes stop using an unhealthy one when its connections end.
+    var isHealthy = true { didSet { if isHealthy, !oldValue { send(.tick) } } }
     /// Called when nothing is left after `stop`.
     var emptied: () -> Void = {}
     /// Called when a connection gets a stream or a request.
@@ -212,11 +214,11 @@ final class DataPool {
         machine.lacksReserve = isZeroCopy && atHome.isEmpty
         let before = machine.idle + machine.opening
         // The listener's only spare connection may be the one that this event takes away.
-        let takesSpare = event == .taken || event == .closed(wasIdle: true) || event == .closedEarly
+        let takesSpare = event == .taken || event == .closed(wasIdle: true) || event == .closedEarly || event == .askedToRedial
         let own = takesSpare ? before - 1 : before
         let total = before + machine.busy
         let room = budget.room(for: max(level, demand.budgetLevel(at: loop.now)), own: own)
-        let count = machine.handle(event, now: loop.now, allowed: min(room, budget.connectionsLeft))
+        let count = machine.handle(event, now: loop.now, allowed: isHealthy ? min(room, budget.connectionsLeft) : 0)
         budget.connectionsLeft -= machine.idle + machine.opening + machine.busy - total
         budget.count += machine.idle + machine.opening - before
         for _ in 0..<count { open() }
@@ -229,7 +231,9 @@ final class DataPool {
         var target = ConnectTarget("/piko/v1/data/\(endpoint)")
         target.fields = ["x-piko-credential: \(credential)"]
         let level = level
-        if level == .busy || isInNeed { target.fields.append("x-piko-transport: \(level == .busy ? Direct.shortcut : Direct.needed)") }
+        var offers = ["\(Direct.redial)"]
+        if level == .busy || isInNeed { offers.append("\(level == .busy ? Direct.shortcut : Direct.needed)") }
+        target.fields.append("x-piko-transport: \(offers.joined(separator: ", "))")
         target.raw = Direct.dataProtocol
         target.offersWebSocket = false
         target.showsToken = false
@@ -253,6 +257,11 @@ final class DataPool {
         case .success(let connection):
             guard case .raw(let stream, let leftover) = connection.upgraded.carrier else {
                 preconditionFailure("no WebSocket was offered")
+            }
+            if connection.upgraded.asksToRedial {
+                stream.close()
+                send(session == self.session ? .askedToRedial : .openOutdated)
+                return tellIfEmpty()
             }
             // The newest is good for the longest; one of a session that another has followed is of no use.
             if session == self.session, !hasOldToken, let fresh = connection.upgraded.credential { credential = fresh }

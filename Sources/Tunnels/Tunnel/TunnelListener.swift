@@ -59,7 +59,12 @@ package final class TunnelListener {
     /// What is counted of its connections.
     var gauge = ConnectionGauge()
     /// Whether the service is there, as far as it is checked. The server gives no requests to one that is not.
-    package var isHealthy = true { didSet { if isHealthy != oldValue { tellHealth() } } }
+    package var isHealthy = true {
+        didSet {
+            pool?.isHealthy = isHealthy
+            if isHealthy != oldValue { tellHealth() }
+        }
+    }
     /// Whether the current session's server goes by that.
     private var heedsHealth = false
     /// What the last session meant for `zero_copy`.

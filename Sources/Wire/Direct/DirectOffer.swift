@@ -20,6 +20,9 @@ public enum Direct {
     /// Likewise: the connection is only for small requests that can't share packets in the session.
     /// In a session's 101: the server marks the requests that took a detour.
     public static let shortcut: StaticString = "shortcut/1"
+    /// In `x-piko-transport`, of a data connection: the agent dials again if it is asked to.
+    /// In its 101: the node would not use the connection, and closes it.
+    public static let redial: StaticString = "redial/1"
     /// In `Connection`, of a request in the session: it came through another worker or node.
     public static let detourOption: StaticString = "piko-detour"
     /// In `x-piko-transport`, of a 101: streams may leave TLS.

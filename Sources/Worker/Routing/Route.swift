@@ -71,7 +71,7 @@ struct Route {
 /// A request's way over other nodes.
 struct NodeRoute {
     private static let failedMax = 5
-    /// Behind a load balancer, every node may have busy data connections, and only one has the session.
+    /// Nodes of the previous release also announce data connections. Behind a load balancer, all but one may be too busy and decline.
     private static let triedMax = 32
 
     /// Nodes that were unreachable or had no agent.

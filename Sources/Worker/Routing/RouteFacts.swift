@@ -61,9 +61,13 @@ struct RouteFacts: Sendable {
     /// Agents' sessions at this worker, and those whose agents open no data connections.
     var tunnels = 0
     var plainTunnels = 0
-    /// Data connections at this worker, and whether one is idle.
+    /// Data connections that this worker may use, and whether one is idle.
     var dataConnections = 0
     var hasIdleData = false
+    /// Whether it has foreign ones (`DataPool`), which it may use only once the supervisor has said how many tunnels there are.
+    var needsTunnelCount = false
+    /// Whether the endpoint has more than one tunnel in the cluster. No worker uses a foreign data connection then.
+    var hasSeveralTunnels = false
     /// Whether agents open data connections for the endpoint, as far as it is known.
     var isDirect = false
     /// Workers with agents of the endpoint that clients can be sent to, as the supervisor said; nil: not known.

@@ -139,8 +139,6 @@ struct RouteMachine: Sendable {
     static let moveTime = Duration.seconds(5)
     /// How long a request waits before it looks again, when what it knew turned out to be out of date.
     static let declinedTime = Duration.milliseconds(200)
-    /// How long a request from another node waits for a busy data connection at a worker without a session.
-    static let busyTime = Duration.seconds(1)
     /// A request that was declined so often waits for an agent.
     static let declinesMax = 2
 
@@ -150,8 +148,6 @@ struct RouteMachine: Sendable {
     private var round = Round()
     /// When the timeout with an agent that went away ends.
     private var waitDeadline: Instant?
-    /// When a request that waits for a stream goes back to its sender; nil: it waits until the routing timeout.
-    private(set) var returnsAt: Instant?
 
     init(relaying: Relaying = .none, hop: Hop = .none) {
         self.relaying = relaying
@@ -221,8 +217,8 @@ struct RouteMachine: Sendable {
         case .noStream(let mayOpen):
             round.ownAttempts -= 1
             // The busy connections may carry endless responses, and the sender can try the node that has the session.
-            returnsAt = hop != .none && facts.tunnels == 0 ? returnsAt ?? facts.now + Self.busyTime : nil
-            if mayOpen { return .waitForStream }
+            let goesBack = hop != .none && facts.tunnels == 0
+            if mayOpen, !goesBack { return .waitForStream }
             round.stoppedAt = facts.now
         case .streamMayOpen, .broke, .agentMayBeBack: round.isAnswered = false
         case .waitRefused: waitDeadline = facts.now
@@ -275,6 +271,7 @@ struct RouteMachine: Sendable {
 
     /// Any of the endpoint's agents may serve the request.
     private mutating func chooseWay(_ facts: RouteFacts, using random: inout some RandomNumberGenerator) -> RouteDecision {
+        if facts.needsTunnelCount, !facts.isServedHere, !round.isAnswered { return .ask }
         if relaying != .none, facts.isServedHere || !facts.hasBody || relaying == .last {
             // The worker that relayed a request without a body looks again itself. One with a body may have sent some of it, so this
             // worker sends it on: its session moved away while the request was on its way.
@@ -305,8 +302,10 @@ struct RouteMachine: Sendable {
             return .move(to: other)
         }
         let hasNodes = hop == .none && !round.areNodesExhausted && facts.hasNodes
+        // A sibling's data connections count only if this node has no session. They are foreign then, unless that session is moving.
+        let isDataUsable = !facts.hasSeveralTunnels || facts.hasEndingWorkers
         if let other = SiblingChoice.other(
-            workers, self: facts.worker, workers: facts.workerCount, withData: !hasNodes, using: &random)
+            workers, self: facts.worker, workers: facts.workerCount, withData: isDataUsable && !hasNodes, using: &random)
         {
             return serve(at: other, facts, workers)
         }
@@ -344,7 +343,6 @@ struct RouteMachine: Sendable {
 
     private mutating func giveUpWaiting(_ facts: RouteFacts) -> RouteDecision {
         switch state {
-        case .waitingForStream where returnsAt != nil: return withoutAgent(facts)
         case .waitingForAgent:
             waitDeadline = facts.now
             return withoutAgent(facts)

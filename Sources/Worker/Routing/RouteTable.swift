@@ -45,6 +45,8 @@ final class Endpoint {
     }
     /// And the other nodes that do; empty without a route.
     fileprivate(set) var remote: [RemoteEntry] = []
+    /// Whether the supervisor's last answer counted more than one tunnel in the cluster.
+    fileprivate(set) var hasSeveralTunnels = false
     /// When the node lost its last tunnel; nil: it has one, or that is long ago.
     fileprivate(set) var lostAt: Instant?
     /// Whether the supervisor's last answer said that this tunnel was at a draining node.
@@ -98,7 +100,7 @@ final class Endpoint {
     /// Whether the supervisor will report the endpoint's next change to this worker (Supervisor/Routes/RouteWatchers.swift).
     var isWatched: Bool { hasCurrentAnswer || !tunnels.isEmpty }
 
-    /// Whether a data connection waits here.
+    /// Whether a data connection waits here, and may be used.
     var hasIdleData: Bool { data?.hasIdle ?? false }
 
     /// Whether agents open data connections for the endpoint, as far as it is known here.
@@ -263,6 +265,8 @@ final class RouteTable {
         facts.plainTunnels = endpoint.plainTunnels.count
         facts.dataConnections = endpoint.data?.reusableCount ?? 0
         facts.hasIdleData = endpoint.hasIdleData
+        facts.needsTunnelCount = endpoint.route == nil && endpoint.data?.hasForeign == true
+        facts.hasSeveralTunnels = endpoint.hasSeveralTunnels
         facts.isDirect = endpoint.isDirect
         facts.hasNodes = !endpoint.remote.isEmpty
         facts.lostAt = endpoint.lostAt
@@ -304,6 +308,9 @@ final class RouteTable {
         endpoint.hasCurrentAnswer = !entries.isEmpty || !remote.isEmpty || lostAt != nil
         endpoint.route = entries
         endpoint.remote = remote
+        let ownTunnels = entries.reduce(0) { $0 + Int($1.tunnels) }
+        let otherTunnels = remote.reduce(0) { $0 + Int($1.listeners) }
+        endpoint.hasSeveralTunnels = ownTunnels + otherTunnels > 1
         endpoint.lostAt = lostAt
         return (endpoint, endpoint.waiting.takeAll(for: .answer))
     }

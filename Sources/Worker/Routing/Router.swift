@@ -110,7 +110,7 @@ final class Router {
         if case .stay = decision { return }
         stopWaiting()
         // A data connection or a chosen agent serves the request without a lookup. But only a watched endpoint's agents are cached.
-        if !endpoint.isWatched, facts.isServedHere || facts.target.agent != nil { port.ask(endpoint, for: nil) }
+        if !endpoint.isWatched || facts.needsTunnelCount, facts.isServedHere || facts.target.agent != nil { port.ask(endpoint, for: nil) }
         switch decision {
         case .stay: break
         case .serveHere:
@@ -127,7 +127,7 @@ final class Router {
         case .sendToNode: sendToNode(client, endpoint, needs)
         case .waitForStream:
             wait(for: .stream, at: endpoint)
-            if let deadline = route.machine.returnsAt { client.limitRouting(until: deadline) } else { client.limitRouting() }
+            client.limitRouting()
         case .waitForAgent(let lostAt, let until):
             endpoint.noteLoss(at: lostAt)
             waitForAgent(client, endpoint, until: until)

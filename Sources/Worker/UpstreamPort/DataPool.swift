@@ -5,6 +5,9 @@
 // taken next, so that those that are not needed age and are closed. All of them together are one entry in the node's routing
 // table, from the first one's arrival until there has been none for a while.
 //
+// Behind a load balancer, a group may be foreign: its session is not at this node. The node then knows nothing of that agent's health,
+// turns or pauses. So it uses foreign connections only while the endpoint has at most one tunnel in the cluster, and there is no choice.
+//
 // Invariants: `connections` holds exactly those that are open, each at the place it knows; one that waits is in its group's
 // `idle` too; a group is there exactly while it has a connection.
 
@@ -69,6 +72,7 @@ final class DataUpstream: HTTPUpstream {
     override func ended() { owner.remove(self) }
 
     override func becameIdle() {
+        group.closeIfSetAside()
         owner.endpoint.serveWaiting()
         if isIdle { owner.giveIfRetiring() }
     }
@@ -97,12 +101,21 @@ private final class DataGroup {
     var token: TokenDigests
     /// Kept here, because data connections outlast their session's place in the shared table.
     var traits: AgentTraits?
+    /// Whether no worker of this node has its session.
+    var isForeign = false
+    /// Whether it is foreign, and the last count found several tunnels.
+    var isSetAside = false
 
     init(agent: [UInt8], _ token: TokenDigests, idle: UpstreamPool) {
         self.agent = agent
         self.token = token
         number = DataUpstream.number(of: agent)
         self.idle = idle
+    }
+
+    /// The agent would count these connections as spare ones. Those of a session that was here stay, because it may only be moving.
+    func closeIfSetAside() {
+        if isSetAside, traits == nil { idle.close { _ in true } }
     }
 }
 
@@ -140,19 +153,42 @@ final class DataPool {
     /// Those that a request may wait for. The others end or leave after their exchange, which may be a long download.
     var reusableCount: Int {
         var count = 0
-        for group in groups where !group.idle.isClosed { count += table.handover.isRetiring ? group.idle.count : group.count }
+        for group in groups where !group.idle.isClosed && isUsable(group) {
+            count += table.handover.isRetiring ? group.idle.count : group.count
+        }
         return count
     }
 
-    /// How many agents they are of.
-    var agentCount: Int { groups.count }
+    /// How many agents have connections that may be used.
+    var agentCount: Int { groups.count(where: isUsable) }
+
+    var hasForeign: Bool { groups.contains { $0.isForeign } }
+
+    /// A foreign group needs a current count of the endpoint's tunnels.
+    private func isUsable(_ group: DataGroup) -> Bool { !group.isForeign || endpoint.route != nil && !group.isSetAside }
+
+    /// The supervisor has said where the endpoint's tunnels are.
+    func routeKnown() {
+        let sessions = Set(table.agents.agents(of: endpoint).map(\.agent))
+        for group in groups {
+            let wasSetAside = group.isSetAside
+            judge(group, hasSession: sessions.contains(group.number) || endpoint.hasSession(of: group.agent))
+            // Only once: an agent that can't be told to dial again would replace them for ever.
+            if !wasSetAside { group.closeIfSetAside() }
+        }
+    }
+
+    private func judge(_ group: DataGroup, hasSession: Bool) {
+        group.isForeign = !hasSession
+        group.isSetAside = group.isForeign && endpoint.hasSeveralTunnels
+    }
 
     /// These agents, and what is known of their tokens.
     var agents: [(id: [UInt8], token: TokenDigests)] { groups.filter { !$0.hasExpired }.map { ($0.agent, $0.token) } }
 
-    /// Whether one waits for a stream.
+    /// Whether one waits for a stream, and may be used.
     var hasIdle: Bool {
-        for group in groups where group.idle.count > 0 { return true }
+        for group in groups where group.idle.count > 0 && isUsable(group) { return true }
         return false
     }
 
@@ -170,7 +206,7 @@ final class DataPool {
     func closeOneIdle() { groups.max { $0.idle.count < $1.idle.count }?.idle.take()?.closeIfIdle() }
 
     /// Whether one of that agent waits.
-    func hasIdle(of agent: UInt64) -> Bool { groups.contains { $0.number == agent && $0.idle.count > 0 } }
+    func hasIdle(of agent: UInt64) -> Bool { groups.contains { $0.number == agent && $0.idle.count > 0 && isUsable($0) } }
 
     /// Whether another one is taken.
     var hasRoom: Bool { !isClosed && connections.count < table.limits.connectionsMax }
@@ -193,6 +229,7 @@ final class DataPool {
     func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenDigests, purpose: DataPurpose) {
         let group = self.group(of: agent, token)
         group.traits = traits(of: group)
+        judge(group, hasSession: table.hasSession(of: agent, endpoint))
         if let limit, limit > group.expiry ?? 0 { extend(group, to: limit, token: token) }
         let connection = DataUpstream(channel, of: group, isUsed: isUsed, owner: self)
         connection.purpose = purpose
@@ -331,9 +368,8 @@ final class DataPool {
     private func take(of agent: UInt64?, _ take: (DataGroup) -> HTTPUpstream?) -> DataUpstream? {
         for step in 0..<groups.count {
             let index = (nextGroup + step) % groups.count
-            guard agent == nil || groups[index].number == agent, let connection = take(groups[index]) as? DataUpstream else {
-                continue
-            }
+            guard agent == nil || groups[index].number == agent, isUsable(groups[index]) else { continue }
+            guard let connection = take(groups[index]) as? DataUpstream else { continue }
             nextGroup = index + 1
             table.telemetry.dataStream()
             return connection
@@ -348,9 +384,8 @@ final class DataPool {
 
     /// One that can be spared for a sibling, of an agent of which more than one waits; those with TLS can't move.
     func spare() -> (DataUpstream, TokenDigests)? {
-        guard let group = groups.first(where: { $0.idle.count > 1 && $0.limit == nil && $0.idle.next?.channel is Stream }) else {
-            return nil
-        }
+        let group = groups.first { $0.idle.count > 1 && isUsable($0) && $0.limit == nil && $0.idle.next?.channel is Stream }
+        guard let group else { return nil }
         return ((group.idle.takeUnused() ?? group.idle.take()) as? DataUpstream).map { ($0, group.token) }
     }
 }

@@ -26,6 +26,8 @@ final class DataTable {
     private(set) var count = 0
     private var leftAgents = LeftAgents()
     private var pools: [UInt64: DataPool] = [:]
+    /// Each belongs to a connection, so the port's limits bound them.
+    private var awaitingCount: [ExactName: [(_ hasSeveralTunnels: Bool) -> Void]] = [:]
     private var idleLimit = IdleDataLimit()
     private lazy var review = CallbackTimer(loop) { [unowned self] in reviewKeepAlive() }
     /// Called when there is one less.
@@ -102,6 +104,35 @@ final class DataTable {
         fell()
     }
 
+    // MARK: Foreign connections
+
+    /// Whether any worker of this node has the agent's session.
+    func hasSession(of agent: [UInt8], _ endpoint: Endpoint) -> Bool {
+        // The shared table may have had no room for it.
+        endpoint.hasSession(of: agent) || agents.isConnected(DataUpstream.number(of: agent), endpoint)
+    }
+
+    /// Asks the supervisor whether the endpoint has more than one tunnel in the cluster.
+    func countTunnels(of endpoint: Endpoint, done: @escaping (_ hasSeveralTunnels: Bool) -> Void) {
+        awaitingCount[ExactName(endpoint.name), default: []].append(done)
+        supervisor.send(.lookup(endpoint: endpoint.name))
+    }
+
+    /// Foreign connections need a new count, even if no request asks for one: they may have to close, or requests may wait for them.
+    func routeChanged(_ name: String) {
+        if routes.known(name)?.data?.hasForeign == true { supervisor.send(.lookup(endpoint: name)) }
+    }
+
+    /// The supervisor has answered.
+    func routeKnown(_ endpoint: Endpoint) {
+        if let pool = endpoint.data {
+            pool.routeKnown()
+            endpoint.serveWaiting()
+        }
+        guard !awaitingCount.isEmpty, let waiting = awaitingCount.removeValue(forKey: ExactName(endpoint.name)) else { return }
+        for done in waiting { done(endpoint.hasSeveralTunnels) }
+    }
+
     // MARK: Other workers
 
     /// Gives a data connection that is not needed here to a sibling that relayed a request for want of one.
@@ -132,7 +163,7 @@ final class DataTable {
         if let pool = endpoint.data {
             guard pool.hasRoom else { return false }
             // An endpoint that uses all of its connections may grow, however many others leave idle.
-            if pool.count > 0, !pool.hasIdle { return true }
+            if pool.count > 0, pool.idleCount == 0 { return true }
         }
         let share = IdleDataLimit.share(of: limits.nodeIdleMax, workers: routes.workerCount, memoryBudget: MemoryGuard.budget)
         let isFirst = endpoint.data?.count ?? 0 == 0

@@ -25,6 +25,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     var otherTunnels: UInt64 = 0
     /// The answer of `StrandedAgents`, while the request is judged again.
     private var isStranded: Bool?
+    /// Likewise for a foreign data connection: whether its endpoint has several tunnels.
+    private var hasSeveralTunnels: Bool?
 
     private let peer: PeerAddress
 
@@ -81,11 +83,13 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             error.cause ?? .invalidRequest, endpoint: endpoint, tenant: tenant, address: origin.address, status: error.status)
     }
 
+    /// An upgrade of the supervisor may lose a question. The agent tries again after the 504.
+    private func limitQuestion() { limitRouting(until: context.loop.now + .seconds(2)) }
+
     // MARK: Sessions
 
     private func askWhetherStranded(_ endpoint: String) {
-        // An upgrade of the supervisor may lose the question. The agent tries again after the 504.
-        limitRouting(until: context.loop.now + .seconds(2))
+        limitQuestion()
         let attempt = DrainRefusals.Attempt(endpoint: endpoint, listener: offeredTraits.listener, isRedundant: avoidedNodes != nil)
         port.tunnels.stranded.ask(about: endpoint, attempt: origin.isOurs ? attempt : nil) { [weak self, started = summary.started] answer in
             guard let self, isRouting, tunnel == nil, summary.started == started else { return }
@@ -324,11 +328,20 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     private func acceptData(_ name: String) throws(HTTPError) {
         let endpoint: Endpoint
         let credential: DirectCredential
+        let counted = hasSeveralTunnels.take()
         do throws(HTTPError) {
             (credential, endpoint) = try withHeadBytes { bytes throws(HTTPError) in try admitted(name, bytes) }
         } catch {
             port.telemetry.dataConnectionRefused()
             throw error
+        }
+        if !port.data.hasSession(of: credential.agent, endpoint) {
+            if counted == nil, endpoint.route == nil { return askForTunnelCount(endpoint) }
+            if counted ?? endpoint.hasSeveralTunnels, offers(Direct.redial) { return askToRedial() }
+        }
+        guard port.data.makesRoom(endpoint, isNeeded: offers(Direct.needed)) else {
+            port.telemetry.dataConnectionRefused()
+            throw HTTPError(status: 429, reason: "too many data connections")
         }
         var answer = ByteBuffer()
         RawUpgrade.writeAcceptance(Direct.dataProtocol, into: &answer)
@@ -340,8 +353,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             answer.append("x-piko-transport: \(Direct.zeroCopy)\(isHome ? ", \(Direct.home)" : "")\r\n")
         }
         answer.append("\r\n")
-        let isShortcut = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.shortcut) }
-        let purpose = DataPurpose(mayLeaveTLS: mayLeaveTLS, isShortcut: isShortcut)
+        let purpose = DataPurpose(mayLeaveTLS: mayLeaveTLS, isShortcut: offers(Direct.shortcut))
         var leftover = ByteBuffer()
         let hasEnded = clientHasEnded
         let channel = takeOver(leftover: &leftover)
@@ -357,6 +369,32 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         port.data.adopt(
             channel, endpoint: endpoint, agent: credential.agent, isUsed: false, limit: credential.limit, token: credential.token,
             purpose: purpose)
+    }
+
+    private func offers(_ element: StaticString) -> Bool { withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, element) } }
+
+    private func askForTunnelCount(_ endpoint: Endpoint) {
+        limitQuestion()
+        port.data.countTunnels(of: endpoint) { [weak self, started = summary.started] answer in
+            guard let self, isRouting, summary.started == started else { return }
+            limitRouting(until: .never)
+            self.hasSeveralTunnels = answer
+            requestArrived()
+        }
+    }
+
+    /// This node would not use the connection. The agent's next one may reach the node that has its session.
+    private func askToRedial() {
+        var answer = ByteBuffer()
+        RawUpgrade.writeAcceptance(Direct.dataProtocol, into: &answer)
+        answer.append("x-piko-transport: \(Direct.redial)\r\n\r\n")
+        var leftover = ByteBuffer()
+        let channel = takeOver(leftover: &leftover)
+        port.connections.untrack(self, isOpen: true)
+        port.telemetry.connectionClosed(.upstream)
+        port.telemetry.count(RelayCounter.dataRedials)
+        channel.write(answer.span)
+        channel.close()
     }
 
     /// The credential that the request has, when a data connection of the endpoint may be taken, and the endpoint: it is the credential
@@ -378,19 +416,14 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             port.authentications.accepts(credential.token, ofAgentOf: credential.tenant)
         else { throw HTTPError(status: 401, reason: "invalid credential") }
         if let access = port.authentications.tenants.named(tenant)?.access, !access.admits(peer.ip) { throw TenantTable.notAllowed }
-        let endpoint = port.routes.endpoint(named: try Self.name(name, ofTenant: tenant))
-        let isNeeded = Direct.names(head, bytes, .xPikoTransport, Direct.needed)
-        guard port.data.makesRoom(endpoint, isNeeded: isNeeded) else { throw HTTPError(status: 429, reason: "too many data connections") }
-        return (credential, endpoint)
+        return (credential, port.routes.endpoint(named: try Self.name(name, ofTenant: tenant)))
     }
 
     /// Whether the credential's session serves at any worker of this node.
     private func hasSession(of credential: DirectCredential) -> Bool {
         let tenant = String(decoding: credential.tenant, as: UTF8.self)
         guard let name = try? Self.name(String(decoding: credential.endpoint, as: UTF8.self), ofTenant: tenant) else { return false }
-        let endpoint = port.routes.endpoint(named: name)
-        // The shared table may have had no room for it.
-        return endpoint.hasSession(of: credential.agent) || port.data.agents.isConnected(DataUpstream.number(of: credential.agent), endpoint)
+        return port.data.hasSession(of: credential.agent, port.routes.endpoint(named: name))
     }
 
     override func connectionClosed() {
