@@ -6,15 +6,17 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
 
-from clusters import status
+from clusters import Balancer, endpoints, status
 from peer import http1
 from peer.http1 import Connection, request, response, wait_until
+from peer.secure import connect_flags
 from programs import SLOW, scaled
 from support.certificates import SecureConnection, certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.fleets import CLUSTER_KEY
 from support.ports import closed_port, free_port
 from support.tokens import SECRET, token
 
@@ -86,6 +88,38 @@ def replicas(service, peers, real_agent, endpoint):
     return make
 
 
+class BehindBalancer:
+    """Stands for the node that has the sessions. Visitors enter at another one, which a TCP load balancer gives data connections too."""
+
+    def __init__(self, home, entrance):
+        self.home, self.proxy = home, entrance.proxy
+
+    def __getattr__(self, name):
+        return getattr(self.home, name)
+
+
+@pytest.fixture
+def gateway(new_node, clusters, replicas, service, peers, program, endpoint):
+    """A factory: a node and its replicas. `setup` is a number of workers, or "balancer"."""
+    def make(setup, count=3, delays=(), arguments=(), node_arguments=()):
+        if setup != "balancer":
+            node = new_node(workers=setup, arguments=list(node_arguments))
+            return node, replicas(node.upstream, count, delays, arguments)
+        home, entrance = clusters.start(2, arguments=[*CLUSTER_KEY, *node_arguments], workers=2)
+        balancer = stack.enter_context(closing(Balancer(peers, [home.upstream])))
+        made = [Replica(service, peers, f"r{index}", delay=delays[index] if delays else 0) for index in range(count)]
+        for replica in made:
+            flags = [*connect_flags(balancer.address), "--connect.transport", "direct", "--access-log.disable", *arguments]
+            replica.agent = program("agent", "http", endpoint, replica.port, *flags)
+            stack.callback(replica.agent.stop)
+            replica.agent.wait_log("^connected$")
+        wait_until(lambda: endpoints(entrance, home.id).get(endpoint) == count, 10 * SLOW, "the other node's agents")
+        balancer.targets = [home.upstream, entrance.upstream]
+        return BehindBalancer(home, entrance), made
+    with ExitStack() as stack:
+        yield make
+
+
 def ask(address, endpoint, **options):
     answer = request(address, host="x", headers=[("x-piko-endpoint", endpoint)], **options)
     assert answer.status == 200, answer
@@ -105,13 +139,12 @@ def many(address, endpoint, total, threads):
         return Counter(pool.map(lambda _: ask(address, endpoint), range(total)))
 
 
-@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("setup", [1, 2, "balancer"])
 @pytest.mark.parametrize("way", ["one by one", "16 at a time", "one connection"])
-def test_equal_agents_get_equal_shares(new_node, replicas, endpoint, workers, way):
-    node = new_node(workers=workers)
+def test_equal_agents_get_equal_shares(gateway, endpoint, setup, way):
     # With nothing to do, what differs between agents would be the load of their workers. The run takes two seconds, so that an agent that a busy
     # machine holds up for a moment still gets its share.
-    three = replicas(node.upstream, delays=(0.1,) * 3 if way == "16 at a time" else ())
+    node, three = gateway(setup, delays=(0.1,) * 3 if way == "16 at a time" else ())
     if way == "one connection":
         with Connection(node.proxy) as client:
             for _ in range(REQUESTS):
@@ -183,9 +216,9 @@ def test_with_tls_expiring_tokens_and_both_transports(new_node, certificates, se
     assert_shared(three, REQUESTS)
 
 
-def test_a_slow_agent_has_no_more_running(new_node, replicas, endpoint):
-    node = new_node(workers=2)
-    slow, *fast = replicas(node.upstream, delays=(0.5, 0.005, 0.005))
+@pytest.mark.parametrize("setup", [2, "balancer"])
+def test_a_slow_agent_has_no_more_running(gateway, endpoint, setup):
+    node, (slow, *fast) = gateway(setup, delays=(0.5, 0.005, 0.005))
     many(node.proxy, endpoint, REQUESTS, 9)
     assert slow.most <= 4, "of 9 at a time, a third and one more"
     assert min(one.served for one in fast) > 3 * slow.served
@@ -195,10 +228,10 @@ def test_a_slow_agent_has_no_more_running(new_node, replicas, endpoint):
 
 
 @pytest.mark.parametrize("method, size", [("GET", 0), ("POST", 0), ("POST", 10_000), ("POST", 1_000_000)])
-def test_another_agent_has_the_request(new_node, service, real_agent, replicas, endpoint, method, size):
+@pytest.mark.parametrize("setup", [2, "balancer"])
+def test_another_agent_has_the_request(gateway, endpoint, setup, method, size):
     """The service got nothing of it, so that a request with any method may go elsewhere."""
-    node = new_node(workers=2)
-    up, down = replicas(node.upstream, 2)
+    node, (up, down) = gateway(setup, 2)
     many(node.proxy, endpoint, 10, 2)
     down.stop()
     body = bytes(size)
@@ -209,9 +242,9 @@ def test_another_agent_has_the_request(new_node, service, real_agent, replicas, 
     assert not any("x-piko" in name.lower() for name, _ in request(node.proxy, host="x", headers=[("x-piko-endpoint", endpoint)]).headers)
 
 
-def test_all_services_are_down_and_one_comes_back(new_node, replicas, endpoint):
-    node = new_node(workers=2)
-    both = replicas(node.upstream, 2)
+@pytest.mark.parametrize("setup", [2, "balancer"])
+def test_all_services_are_down_and_one_comes_back(gateway, endpoint, setup):
+    node, both = gateway(setup, 2)
     for one in both:
         one.stop()
     for _ in range(10):
@@ -291,10 +324,9 @@ def test_tcp_connections_go_to_another_agent(new_node, service, real_agent, real
 # ---- Clients that belong to an agent ----
 
 
-@pytest.mark.parametrize("workers", [1, 2])
-def test_affinity_by_cookie(new_node, replicas, endpoint, workers):
-    node = new_node(workers=workers, arguments=["--proxy.affinity", "cookie"])
-    three = replicas(node.upstream)
+@pytest.mark.parametrize("setup", [1, 2, "balancer"])
+def test_affinity_by_cookie(gateway, endpoint, setup):
+    node, three = gateway(setup, node_arguments=["--proxy.affinity", "cookie"])
     fields = [("x-piko-endpoint", endpoint)]
     owners = Counter()
     for _ in range(12):
@@ -313,9 +345,9 @@ def test_affinity_by_cookie(new_node, replicas, endpoint, workers):
     assert answer.status == 200 and answer.body != first.body and answer.get("set-cookie") != cookie
 
 
-def test_affinity_by_address(new_node, replicas, endpoint):
-    node = new_node(workers=2, arguments=["--proxy.affinity", "address"])
-    replicas(node.upstream)
+@pytest.mark.parametrize("setup", [2, "balancer"])
+def test_affinity_by_address(gateway, endpoint, setup):
+    node, _ = gateway(setup, node_arguments=["--proxy.affinity", "address"])
     owners = {source: many_from(node.proxy, endpoint, source) for source in (f"127.0.0.{last}" for last in range(1, 41))}
     assert all(len(names) == 1 for names in owners.values()), owners
     assert len(set.union(*owners.values())) == 3
@@ -336,10 +368,10 @@ def many_from(address, endpoint, source):
 CHECKS = ["--health.path", "/healthz", "--health.interval", "100ms", "--health.fall", "2", "--health.rise", "2"]
 
 
-def test_health_checks(new_node, replicas, endpoint):
+@pytest.mark.parametrize("setup", [2, "balancer"])
+def test_health_checks(gateway, endpoint, setup):
     """An agent whose service says that it is not healthy gets no requests, and clients get 503 when there is no other."""
-    node = new_node(workers=2)
-    sick, well = replicas(node.upstream, 2, arguments=CHECKS)
+    node, (sick, well) = gateway(setup, 2, arguments=CHECKS)
     many(node.proxy, endpoint, 10, 2)
     sick.health = 500
     wait_until(lambda: node.logged("an agent's service is not healthy"), 10 * SLOW, node.tail)
