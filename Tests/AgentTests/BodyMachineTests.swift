@@ -1,6 +1,7 @@
 // When a body ends its connection, and which services pass the probe.
 
 import PikoBase
+import PikoTransport
 import Testing
 
 @testable import PikoAgent
@@ -10,34 +11,63 @@ private func instant(_ milliseconds: Int) -> Instant { Instant(nanoseconds: UInt
 extension BodyMachine {
     /// A machine whose first probe has ended at time 0.
     fileprivate static func probed(hasPassed: Bool) -> BodyMachine {
-        var machine = BodyMachine()
+        var machine = BodyMachine(mayKeepConnections: true)
         #expect(machine.flood(at: 0).contains(.probe))
         machine.probeEnded(hasPassed: hasPassed, now: instant(0))
         return machine
     }
 
-    fileprivate mutating func flood(at time: Int) -> Set<Decision> { Set((0..<1_010).map { _ in decide(now: instant(time)) }) }
+    fileprivate mutating func decide(now: Instant) -> Decision { decide(Request(), now: now) }
+
+    fileprivate mutating func flood(at time: Int, with request: Request = Request()) -> Set<Decision> {
+        Set((0..<1_010).map { _ in decide(request, now: instant(time)) })
+    }
+}
+
+extension BodyMachine.Decision {
+    fileprivate static let keep = Self.proceed(.keep)
+    fileprivate static let silent = Self.proceed(.silent)
+    fileprivate static let announced = Self.proceed(.announced)
+    fileprivate static let byService = Self.proceed(.byService)
 }
 
 @Suite struct BodyMachineTests {
     @Test func aServiceIsBusyBeyondAThousandRequestsAndThenFiftyASecond() {
-        var machine = BodyMachine()
+        var machine = BodyMachine(mayKeepConnections: true)
         let burst = (0..<1_002).map { _ in machine.decide(now: instant(0)) }
-        #expect(burst == Array(repeating: .close, count: 1_000) + [.probe, .awaitClose])
+        #expect(burst == Array(repeating: .silent, count: 1_000) + [.probe, .byService])
         let next = (0..<51).map { _ in machine.decide(now: instant(1_000)) }
-        #expect(next == Array(repeating: .close, count: 50) + [.awaitClose])
+        #expect(next == Array(repeating: .silent, count: 50) + [.byService])
     }
 
     @Test func aQuietServiceIsNeverProbed() {
-        var machine = BodyMachine()
+        var machine = BodyMachine(mayKeepConnections: true)
         let decisions = stride(from: 0, to: 200_000, by: 20).map { machine.decide(now: instant($0)) }
-        #expect(Set(decisions) == [.close])
+        #expect(Set(decisions) == [.silent])
+    }
+
+    @Test func aStrangersCloseIsAnnouncedUnlessTheServiceHasPassed() {
+        let stranger = BodyMachine.Request(isAdmitted: false)
+        var machine = BodyMachine(mayKeepConnections: true)
+        #expect(machine.flood(at: 0, with: stranger) == [.announced, .probe, .byService])
+        machine.probeEnded(hasPassed: true, now: instant(0))
+        #expect(machine.flood(at: 1, with: stranger) == [.keep])
+    }
+
+    @Test func withoutIdleConnectionsEveryCloseIsAnnouncedAndNothingIsProbed() {
+        var machine = BodyMachine(mayKeepConnections: false)
+        #expect(machine.flood(at: 0) == [.announced, .byService])
+    }
+
+    @Test func aGetWithABodyEndsItsConnectionAfterAPassToo() {
+        var machine = BodyMachine.probed(hasPassed: true)
+        #expect(machine.flood(at: 1_000, with: BodyMachine.Request(isGetOrHead: true)) == [.silent, .byService])
     }
 
     @Test func aPassLastsAMinute() {
         var machine = BodyMachine.probed(hasPassed: true)
         #expect(machine.decide(now: instant(59_999)) == .keep)
-        #expect(machine.decide(now: instant(60_000)) == .close)
+        #expect(machine.decide(now: instant(60_000)) == .silent)
     }
 
     @Test func aBusyServiceIsProbedAgainBeforeItsPassEnds() {
@@ -55,7 +85,7 @@ extension BodyMachine {
     @Test func aFailureLastsAMinuteWhateverTheServiceCloses() {
         var machine = BodyMachine.probed(hasPassed: false)
         machine.endPass(now: instant(10))
-        #expect(machine.flood(at: 59_999) == [.close, .awaitClose])
+        #expect(machine.flood(at: 59_999) == [.silent, .byService])
         #expect(machine.flood(at: 60_000).contains(.probe))
     }
 
@@ -63,7 +93,7 @@ extension BodyMachine {
         var machine = BodyMachine.probed(hasPassed: true)
         machine.endPass(now: instant(10))
         #expect(machine.decide(now: instant(10)) != .keep)
-        #expect(machine.flood(at: 999) == [.close, .awaitClose])
+        #expect(machine.flood(at: 999) == [.silent, .byService])
         #expect(machine.flood(at: 1_000).contains(.probe))
     }
 }
@@ -111,12 +141,11 @@ private func answer(_ status: Int, fields: String = "") -> String { "HTTP/1.1 \(
         }
     }
 
-    @Test func theFirstRequestHasSixteenKilobytes() {
+    @Test func theProbeHasNoContentAndSplitsItsSecondRequest() {
         let machine = ProbeMachine(pathPrefix: Array("/app".utf8), host: Array("shop".utf8))
-        let head = "OPTIONS /app/.piko-probe HTTP/1.1\r\nHost: shop\r\n"
-        let body = "4000\r\n" + String(repeating: "x", count: 16_384) + "\r\n0\r\n\r\n"
-        let (first, second) = (machine.firstRequest, machine.secondRequest)
-        #expect(first == Array("\(head)Transfer-Encoding: chunked\r\n\r\n\(body)".utf8))
-        #expect(second == Array("\(head)Connection: close\r\n\r\n".utf8))
+        let head = "/app/.piko-probe HTTP/1.1\r\nHost: shop\r\n"
+        let (opening, rest) = (machine.opening, machine.rest)
+        #expect(opening == Array("OPTIONS \(head)Transfer-Encoding: chunked\r\n\r\n0\r\n\r\nOPTIONS ".utf8))
+        #expect(rest == Array("\(head)Connection: close\r\n\r\n".utf8))
     }
 }

@@ -1,6 +1,7 @@
 // When a service counts as keeping its connections, and how many closes the agent permits itself.
 
 import PikoBase
+import PikoTransport
 import Testing
 
 @testable import PikoAgent

@@ -76,6 +76,8 @@ def test_a_service_that_passes_keeps_its_connections_until_a_silent_close(share,
         assert dict(first.headers) == {"Host": host, "Transfer-Encoding": "chunked"}
         assert dict(second.headers) == {"Host": host, "Connection": "close"}
         assert len(shared.connections(20)) == 1
+        assert len(shared.connections(5, "GET", "/", SECRET)) == 5
+        assert len(shared.connections(5)) == 1
 
         # Another program takes the address.
         web.after_answer = close_silently
@@ -135,8 +137,14 @@ def reset(handler):
         handler.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
-@pytest.mark.parametrize("meet_probe", [None, hang, drop, reset, lambda handler: handler.send_error(501)],
-                         ids=["unread", "hang", "drop", "reset", "refusal"])
+def forget(handler):
+    """Like cpp-httplib, it drops its read buffer after each request. That hides a short body, but not a long one."""
+    handler.rfile.read1()
+    handler.answer(200)
+
+
+@pytest.mark.parametrize("meet_probe", [None, hang, drop, reset, forget, lambda handler: handler.send_error(501)],
+                         ids=["unread", "hang", "drop", "reset", "dropped buffer", "refusal"])
 def test_a_failed_probe_costs_no_request_at_a_service_without_a_spare_socket(share, meet_probe):
     with Web(sockets=VISITORS) as web:
         web.meet_probe = meet_probe

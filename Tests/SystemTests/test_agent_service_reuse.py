@@ -51,7 +51,7 @@ def test_a_body_or_a_post_takes_an_idle_connection_and_ends_it(node, host, share
         client.send(f"{method} / HTTP/1.1\r\nHost: {host}\r\n{fields}\r\n".encode() + body)
         answer = client.read_response(method)
         assert {answer.get("x-connection")} == idle
-        assert web.seen[-1].headers["Connection"] == ("close" if is_last else None)
+        assert web.seen[-1].headers["Connection"] is None
         # The visitor keeps its own connection.
         assert answer.options() == []
         assert ({client.request(host=host).get("x-connection")} != idle) == is_last

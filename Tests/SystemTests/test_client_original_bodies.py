@@ -1,5 +1,5 @@
 """A body ends its stream, unless that leads to one of our HTTP listeners. Anything else may leave it unread, and Go's HTTP server
-cuts large responses unless a request with a body says `Connection: close`."""
+cuts large responses unless a request with a body says `Connection: close`. So only the original's agent is told."""
 
 import pytest
 
@@ -29,15 +29,16 @@ def test_only_a_body_ends_another_listeners_stream(node, tunnel, host, fields):
     recorder = agents.Recorder()
     tunnel(node, recorder, headers=fields)
     visit(node, host)
-    assert [seen.options() for seen in recorder.requests] == [[], [], ["close"], ["close"], ["close"], [], []]
-    assert recorder.connections <= 5
+    ending = ["close"] if fields == GO else []
+    assert [seen.options() for seen in recorder.requests] == [[], [], ending, ending, ending, [], []]
+    assert 4 <= recorder.connections <= 5
 
 
 def test_our_http_listeners_keep_their_streams(node, tunnel, host):
     recorder = agents.Recorder()
     tunnel(node, recorder, headers=[("User-Agent", "piko/0.11.0"), ("x-piko-transport", "unreached/1, grpc/1")])
     visit(node, host)
-    assert [seen.options() for seen in recorder.requests] == [[]] * 7
+    assert [seen.options() for seen in recorder.requests] == [[]] * 2 + [["piko-admitted"]] * 3 + [[]] * 2
     assert recorder.connections <= 3
 
 

@@ -5,6 +5,7 @@
 
 internal import PikoBase
 internal import PikoReactor
+internal import PikoTransport
 
 /// Finds out whether a service skips the bodies that its application leaves unread. The channel keeps it alive.
 final class BodyProbe: ChannelDelegate {
@@ -27,14 +28,14 @@ final class BodyProbe: ChannelDelegate {
         timer = CallbackTimer(loop) { [self] in fail() }
         timer?.schedule(after: Self.timeout)
         channel.delegate = self
-        send(machine.firstRequest)
+        send(machine.opening)
         channel.resumeReading()
     }
 
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
         switch machine.receive(bytes.span) {
         case .wait: break
-        case .sendSecond: send(machine.secondRequest)
+        case .sendRest: send(machine.rest)
         case .fail: fail()
         }
     }

@@ -65,10 +65,11 @@ final class HTTPService: TunnelService, ChecksVisitors {
     /// nil: every request goes to the listener's own address.
     var routes: RoutedServices?
     let pool: UpstreamPool
+    let parked: ParkedConnections
     fileprivate let context: HTTPContext
     fileprivate let dialer: Dialer
     fileprivate var advice = HostAdvice()
-    private var trial: ChannelDial?
+    private var trial: ServiceDial?
     /// nil: without TLS.
     private var tls: TLSTarget?
     /// nil: the service has an address and no name, or may be talked to where it was.
@@ -129,6 +130,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
         reuse = ReuseWatch(loop, pool: pool, metrics: metrics)
         slots = settings.keepsSurplus ? SlotWatch(loop, pool: pool, metrics: metrics, reuse: reuse) : nil
         queue = SlotQueue(loop, pool: pool)
+        parked = ParkedConnections(loop)
         super.init()
         watchMoves(loop)
     }
@@ -175,6 +177,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
     override func close() {
         trial.take()?.cancel()
         pool.close()
+        parked.close()
         http2.close()
         routes?.close()
     }
@@ -205,12 +208,12 @@ final class HTTPService: TunnelService, ChecksVisitors {
     }
 
     /// A new connection to the service.
-    fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ChannelDial {
+    fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ServiceDial {
         connect(tls: tls) { [self] result in completion(result.map(upstream)) }
     }
 
     fileprivate func upstream(over channel: Channel) -> HTTPUpstream {
-        ServiceUpstream(channel, pool: pool, dialer: dialer, moves: moves, slots: slots, reuse: reuse, queue: queue)
+        ServiceUpstream(channel, pool: pool, dialer: dialer, moves: moves, slots: slots, reuse: reuse, queue: queue, parked: parked)
     }
 
     private func dialFailed(_ error: DialError) {
@@ -219,7 +222,11 @@ final class HTTPService: TunnelService, ChecksVisitors {
         if !isFull { note(isUnreachable: true, reason: error.description) }
     }
 
-    private func connect(tls: TLSTarget?, completion: @escaping (Result<Channel, DialError>) -> Void) -> ChannelDial {
+    private func connect(tls: TLSTarget?, completion: @escaping ServiceDial.Completion) -> ServiceDial {
+        ServiceDial(replacing: parked, start: { [self] in startDial(tls: tls, completion: $0) }, completion: completion)
+    }
+
+    private func startDial(tls: TLSTarget?, completion: @escaping ServiceDial.Completion) -> ChannelDial {
         let handshake = tls == nil ? nil : slots?.beginWait()
         return ChannelDial(
             dialer, tls: tls, timeout: settings.timeout,
@@ -260,12 +267,15 @@ private final class ServiceUpstream: HTTPUpstream {
     private let slots: SlotWatch?
     private let reuse: ReuseWatch
     private let queue: SlotQueue
+    private let parked: ParkedConnections
     /// The exchanges that ended well on it.
     private var answers = 0
-    /// What follows the current request.
-    var ending = BodyMachine.Decision.keep
 
-    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?, reuse: ReuseWatch, queue: SlotQueue) {
+    init(
+        _ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?, slots: SlotWatch?, reuse: ReuseWatch, queue: SlotQueue,
+        parked: ParkedConnections
+    ) {
+        self.parked = parked
         self.slots = slots
         self.reuse = reuse
         self.queue = queue
@@ -298,12 +308,17 @@ private final class ServiceUpstream: HTTPUpstream {
         if answers == 1, !isDedicated { reuse.closedByService(idleSince: idleSince) }
     }
 
-    override func endsAfterRequest(hasBody: Bool) -> Bool { ending != .keep }
+    override var leadsToService: Bool { true }
 
-    /// A waiting request must not dial before the slot is free.
-    override func awaitsAnnouncedClose() -> Bool {
-        guard ending == .awaitClose || !queue.isEmpty else { return false }
-        queue.awaitClose(of: takeChannel())
+    override func closesLater(isAnnounced: Bool) -> Bool {
+        if isAnnounced {
+            // A waiting request must not dial before the slot is free.
+            guard ending == .byService || !queue.isEmpty else { return false }
+            queue.awaitClose(of: takeChannel())
+        } else {
+            guard ending == .silent, pool?.isClosed == false else { return false }
+            parked.park(takeChannel())
+        }
         return true
     }
 
@@ -321,9 +336,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     /// Where the current request goes: the listener's own service, or the one that its routes chose.
     private var service: HTTPService
     private let owner: any StreamOwner
-    private var dial: ChannelDial?
-    /// Set while the request waits for the first response on a new connection without TLS.
-    private var slotWait: SlotWatch.Wait?
+    private var dial: ServiceDial?
+    /// Set while the request waits for the first response on a new connection. With TLS, idle connections give way only until the handshake.
+    private var slotWait: (idle: SlotWatch.Wait?, parked: ParkedConnections.Wait)?
     private var log: AccessLogRecord
     private var capture: Capture?
     /// The current request's visitor, with `forwarded_for: visitor`.
@@ -449,11 +464,19 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         service.http2.open(for: self, isShared: isShared) { [self] outcome in
             switch outcome {
             case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))
-            case .http1(let channel?): send(over: service.upstream(over: channel))
+            case .http1(let channel?): send(overNew: service.upstream(over: channel))
             case .http1(nil): if isRouting { sendOverHTTP1() }
             case .failed(let error): if isRouting { dialFailed(error) }
             }
         }
+    }
+
+    private func send(overNew upstream: HTTPUpstream) {
+        if isRouting {
+            let slots = service.context.settings.isServiceSecure ? nil : service.slots
+            slotWait = (slots?.beginWait(), service.parked.beginWait())
+        }
+        send(over: upstream)
     }
 
     private func send(over upstream: HTTPUpstream) {
@@ -463,9 +486,15 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     private func begin(on upstream: HTTPUpstream) {
         guard let upstream = upstream as? ServiceUpstream else { return proceed(with: upstream) }
-        let hasBody = head.isChunked || head.contentLength ?? 0 > 0
-        upstream.ending = hasBody || !head.method.isIdempotent ? service.reuse.decide() : .keep
-        if upstream.ending == .probe { probe(over: upstream) } else { proceed(with: upstream) }
+        guard AdmissionMark.concerns(head) else { return proceed(with: upstream) }
+        let request = BodyMachine.Request(
+            isAdmitted: withHeadBytes { AdmissionMark.isStated(head, $0) }, isGetOrHead: head.method == .get || head.method == .head)
+        switch service.reuse.decide(request) {
+        case .probe: probe(over: upstream)
+        case .proceed(let ending):
+            upstream.ending = ending
+            proceed(with: upstream)
+        }
     }
 
     /// Lends the request's connection to the probe, and takes another afterwards.
@@ -500,9 +529,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         dial = service.dial { [self] result in
             dial = nil
             switch result {
-            case .success(let upstream):
-                if isRouting, !service.context.settings.isServiceSecure { slotWait = service.slots?.beginWait() }
-                send(over: upstream)
+            case .success(let upstream): send(overNew: upstream)
             case .failure(let error): if isRouting { dialFailed(error) }
             }
         }
@@ -614,7 +641,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         guard summary.firstByte != nil else { return }
         if listener.settings.suggestsRewrite { adviseOnHost(status) }
         if let wait = slotWait.take() {
-            wait.answered()
+            wait.idle?.answered()
         } else if !service.context.settings.isServiceSecure {
             service.slots?.noteAnswer(since: summary.started)
         }

@@ -10,12 +10,13 @@ final class ReuseWatch {
     private let pool: UpstreamPool
     private let metrics: EndpointMetrics
     private var connections = ReuseMachine()
-    private var bodies = BodyMachine()
+    private var bodies: BodyMachine
 
     init(_ loop: Loop, pool: UpstreamPool, metrics: EndpointMetrics) {
         self.loop = loop
         self.pool = pool
         self.metrics = metrics
+        bodies = BodyMachine(mayKeepConnections: pool.idleMax > 0)
     }
 
     func note(_ event: ReuseMachine.Event) { connections.handle(event, now: loop.now) }
@@ -33,11 +34,7 @@ final class ReuseWatch {
     }
 
     /// Decides on the connection of a request that has a body or can't be repeated.
-    func decide() -> BodyMachine.Decision {
-        let decision = bodies.decide(now: loop.now)
-        // A pool without room has no use for a verdict.
-        return decision == .probe && pool.idleMax == 0 ? .awaitClose : decision
-    }
+    func decide(_ request: BodyMachine.Request) -> BodyMachine.Decision { bodies.decide(request, now: loop.now) }
 
     /// Uses up the channel. `completion` runs when the service is rid of it.
     func probe(over channel: Channel, _ machine: consuming ProbeMachine, completion: @escaping () -> Void) {

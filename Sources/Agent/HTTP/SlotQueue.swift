@@ -11,7 +11,6 @@ internal import PikoTransport
 final class SlotQueue {
     /// The waiting requests give up when no slot has come free for this long. Event streams can hold theirs for ever.
     private static let waitTimeout = Duration.seconds(5)
-    private static let closesMax = 256
 
     private let loop: Loop
     private let pool: UpstreamPool
@@ -63,7 +62,7 @@ final class SlotQueue {
 
     /// Lets the service close the channel first.
     func awaitClose(of channel: Channel) {
-        guard closes < Self.closesMax else { return channel.close() }
+        guard closes < CloseWait.countMax else { return channel.close() }
         closes += 1
         let wait = CloseWait(loop, for: channel) { [self] in
             closes -= 1

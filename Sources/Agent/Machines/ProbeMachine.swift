@@ -1,7 +1,10 @@
 // The requests of a `BodyProbe`, and the verdict on what comes back. Pure.
 //
-// The first request has a body that no application wants, and the second has none. A service that skips unread bodies answers both
-// alike and closes. Any other takes the body for a request, which shows as a 400, a third answer or an early close.
+// The first request has an empty chunked body, so no application gets content to fail on. The second has no body. A service that skips
+// unread bodies answers both alike and closes. Any other takes the last chunk for a request, which shows as a 400 or an early close.
+//
+// Some servers drop their read buffer after each request, and a short body with it. So the second request's method travels in the first
+// write, and such a server gets a request without one.
 
 internal import PikoWire
 
@@ -9,30 +12,28 @@ internal import PikoWire
 struct ProbeMachine: ~Copyable {
     enum Step {
         case wait
-        case sendSecond
+        case sendRest
         case fail
     }
 
-    /// Some servers drop their read buffer after each request, so a short body would vanish with it.
-    private static let bodyBytes = 16_384
+    private static let method = Array("OPTIONS ".utf8)
     static let answerBytesMax = 262_144
 
+    /// What both requests have behind their method.
     private let head: [UInt8]
     private var reader = ResponseReader(to: .options)
     private var statuses: [Int] = []
     private var receivedBytes = 0
 
     init(pathPrefix: [UInt8], host: [UInt8]) {
-        head = Array("OPTIONS ".utf8) + pathPrefix + Array("/.piko-probe HTTP/1.1\r\nHost: ".utf8) + host + Array("\r\n".utf8)
+        head = pathPrefix + Array("/.piko-probe HTTP/1.1\r\nHost: ".utf8) + host + Array("\r\n".utf8)
     }
 
-    var firstRequest: [UInt8] {
-        let size = String(Self.bodyBytes, radix: 16)
-        let body = String(repeating: "x", count: Self.bodyBytes)
-        return head + Array("Transfer-Encoding: chunked\r\n\r\n\(size)\r\n\(body)\r\n0\r\n\r\n".utf8)
-    }
+    /// The first request, and the start of the second. Send it in one write.
+    var opening: [UInt8] { Self.method + head + Array("Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n".utf8) + Self.method }
 
-    var secondRequest: [UInt8] { head + Array("Connection: close\r\n\r\n".utf8) }
+    /// The rest of the second request.
+    var rest: [UInt8] { head + Array("Connection: close\r\n\r\n".utf8) }
 
     mutating func receive(_ bytes: Span<UInt8>) -> Step {
         receivedBytes += bytes.count
@@ -51,7 +52,7 @@ struct ProbeMachine: ~Copyable {
             guard statuses.count == 1 else { continue }
             // Anything behind the first answer is an answer to the body.
             let isAlone = index == bytes.count - 1
-            return isAlone && answer.head.isPersistent ? .sendSecond : .fail
+            return isAlone && answer.head.isPersistent ? .sendRest : .fail
         }
         return .wait
     }

@@ -5,6 +5,7 @@
 // all reuse, so two signs tell them apart: how long the other answers take, and whether a later connection was answered first.
 
 internal import PikoBase
+internal import PikoTransport
 
 /// The new connections to one service that have no answer yet.
 struct SlotMachine {

@@ -19,7 +19,10 @@ final class HealthCheck {
     private let negotiates: Bool
     private var machine: HealthMachine
     private var timer: CallbackTimer?
-    private var dial: ChannelDial?
+    private var dial: ServiceDial?
+    /// The service's connections that must give way to a check. Nil for a TCP listener.
+    private let parked: ParkedConnections?
+    private var wait: ParkedConnections.Wait?
     private var channel: Channel?
     /// Covers both the dial and the request, so the HTTP client needs no deadline of its own.
     private var deadline: CallbackTimer?
@@ -29,10 +32,12 @@ final class HealthCheck {
     /// `host`: what a request's `Host` says.
     init(
         _ config: HealthConfig, _ dialer: Dialer, tls: TLSTarget?, host: String, version: HTTPVersionChoice = .auto,
-        changed: @escaping (_ isHealthy: Bool, _ isFirst: Bool, _ reason: String) -> Void
+        parked: ParkedConnections? = nil, changed: @escaping (_ isHealthy: Bool, _ isFirst: Bool, _ reason: String) -> Void
     ) {
         self.config = config
         self.dialer = dialer
+        // The kernel answers a check that only connects.
+        self.parked = config.path.isEmpty ? nil : parked
         isHTTP2 = version == .two || config.isGRPC
         negotiates = version == .auto && !config.path.isEmpty
         self.tls = isHTTP2 || negotiates ? tls?.withHTTP2 : tls
@@ -55,7 +60,10 @@ final class HealthCheck {
 
     private func check() {
         deadline?.schedule(after: config.timeout)
-        dial = ChannelDial(dialer, tls: tls, timeout: config.timeout, prepare: { _ in }) { [unowned self] result in
+        wait = parked?.beginWait()
+        dial = ServiceDial(replacing: parked) { [dialer, tls, config] in
+            ChannelDial(dialer, tls: tls, timeout: config.timeout, prepare: { _ in }, completion: $0)
+        } completion: { [unowned self] result in
             dial = nil
             switch result {
             case .failure(let error): finish(error.description)
@@ -108,6 +116,7 @@ final class HealthCheck {
         deadline?.cancel()
         dial?.cancel()
         dial = nil
+        wait = nil
         let old = channel
         channel = nil
         // It may be within a call of its own.

@@ -382,7 +382,8 @@ final class ListenerSet {
         let dialer = context.tunnels.dialer(to: listener.address)
         let settings = HTTPServiceSettings(listener)
         let host = settings.hostHeader.isEmpty ? listener.address.hostField : settings.hostHeader
-        return HealthCheck(listener.health, dialer, tls: tls, host: host, version: settings.version) {
+        let parked = (entry.service as? HTTPService)?.parked
+        return HealthCheck(listener.health, dialer, tls: tls, host: host, version: settings.version, parked: parked) {
             [context, unowned entry] isHealthy, isFirst, reason in
             context.logger.log(isHealthy ? .info : .warn, .main, isHealthy ? "service is healthy" : "service is not healthy") {
                 $0.field("endpoint-id", listener.endpointID)

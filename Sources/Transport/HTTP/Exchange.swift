@@ -31,6 +31,8 @@ struct Exchange: ~Copyable {
     var ownTimeout: Duration?
     /// Set if the request waits, or has waited, for its whole body.
     var held: HeldBody?
+    /// Set while a response that has begun before the request's end may have to wait for it.
+    var early: EarlyAnswer?
     /// How the request's body is framed.
     let framing: BodyFraming
     let wantsUpgrade: Bool
@@ -48,6 +50,10 @@ struct Exchange: ~Copyable {
     var isGivenUp = false
     /// Whether the process of ours that holds the body back was told that it may come.
     var saidContinue = false
+    /// Whether the upstream's `100 Continue` has gone to the client.
+    var serviceSaidContinue = false
+    /// Whether the request deserves the `AdmissionMark`.
+    var isAdmitted = false
     /// Whether the sender may be a node that can't prove it. It holds a body back like any node.
     var mayComeFromNode = false
     /// The deadline of a gRPC call, which may be `never`; nil for other requests.

@@ -10,6 +10,9 @@ public enum ExchangeRules {
     /// The edits apply when the request is next sent on. Its head stays as it came, so it can still move to another worker.
     public static func edit(_ connection: HTTPConnection, _ edits: FieldEdits?) { connection.exchange.edits = edits }
 
+    /// Whether the request gets the `AdmissionMark` when it is next sent on.
+    public static func mark(_ connection: HTTPConnection, isAdmitted: Bool) { connection.exchange.isAdmitted = isAdmitted }
+
     /// The request has waited for something else, which must not shorten its wait for an agent.
     public static func restartRoutingTime(_ connection: HTTPConnection) { connection.lastProgress = connection.context.loop.now }
 

@@ -99,6 +99,7 @@ extension HTTPConnection {
         if exchange.runs > 0, exchange.mayBeDeclined { rewrite.fields += RunCount.field(exchange.runs) }
         if dedicated != nil, settings.announcesDedication { rewrite.fields += ConnectionLogin.dedicatedField }
         rewrite.connection = upstream.announce(for: exchange)
+        rewrite.isAdmitted = exchange.isAdmitted && (exchange.passage.isOurs || upstream.takesAdmissionMark)
         rewrite.framing = exchange.framing
         rewrite.targetPrefix = settings.targetPrefix
         rewrite.isPrefixBare = head.contains(.xPikoPrefix) && withHeadBytes { settings.servicePath.isBare(in: head, $0) }
@@ -199,6 +200,7 @@ extension HTTPConnection {
                 boundKeptBody()
             }
             if used < bytes.count { keep(bytes.extracting(used..<bytes.count)) }
+            if let early = exchange.early { early.advance() }
         } catch {
             badRequestBody(error)
         }
@@ -263,6 +265,7 @@ extension HTTPConnection {
             return
         }
         if exchange.stage == .body { exchange.protectBodies(client: channel, upstream: upstream.channel) }
+        if let early = exchange.early { return early.advance() }
         if exchange.stage == .complete, state == .exchanging { finishResponse() }
     }
 
@@ -330,6 +333,7 @@ extension HTTPConnection {
     /// 100 (Continue), 103 (Early Hints) and the like go on to clients that know them (RFC 9110 section 15.2).
     private func forwardInterim(_ bytes: Span<UInt8>, _ upstream: HTTPUpstream) {
         lastProgress = context.loop.now
+        if upstream.head.status == 100 { exchange.serviceSaidContinue = true }
         guard head.minorVersion >= 1 else { return }
         HeadWriter.writeResponse(upstream.head, bytes, rewrite: ResponseRewrite(), into: &context.scratch)
         context.flush(to: channel)
@@ -360,6 +364,7 @@ extension HTTPConnection {
         if !response.isGRPC { exchange.callDeadline = nil }
         exchange.keepsUpstream = response.isPersistent && framing != .untilClose
         exchange.stage = exchange.response.isDone ? .complete : .body
+        if !exchange.request.isDone { exchange.early = EarlyAnswer(self, from: upstream) }
         decideOnConnection()
         forgetBody()
         summary.status = response.status
@@ -370,13 +375,14 @@ extension HTTPConnection {
         rewrite.framing = outgoing
         rewrite.connection = connectionMode
         HeadWriter.writeResponse(response, bytes, rewrite: rewrite, into: &context.scratch)
-        if exchange.stage != .body || !exchange.response.joinsHead(bytesBehind) { context.flush(to: channel) }
+        if exchange.stage != .body || !exchange.response.joinsHead(bytesBehind) { context.flush(to: exchange.early ?? channel) }
         scheduleProgress()
     }
 
     private func forwardResponse(_ bytes: Span<UInt8>) throws(HTTPError) -> Int {
         if bytes.count == 0 || exchange.response.isDone { return 0 }
-        let (used, data) = try exchange.response.carry(bytes, to: channel, scratch: &context.scratch)
+        let target = exchange.early ?? channel
+        let (used, data) = try exchange.response.carry(bytes, to: target, scratch: &context.scratch)
         summary.responseBodyBytes &+= UInt64(data)
         if exchange.response.isDone { exchange.stage = .complete }
         guard let upstream else { return used }
@@ -426,14 +432,14 @@ extension HTTPConnection {
             return
         }
         exchange.upstreamHasClosed = exchange.hasResponded
-        if responseWasPumpedWhole() { finishResponse(isReusable: false) } else { upstreamLost() }
+        if responseWasTakenWhole() { finishResponse(isReusable: false) } else { upstreamLost() }
     }
 
     final func upstreamFailed(_ upstream: HTTPUpstream, error: ChannelError) {
         guard state == .exchanging, self.upstream === upstream else { return }
         countPumpedResponse(upstream)
         exchange.upstreamHasClosed = exchange.hasResponded && error == .truncated
-        if responseWasPumpedWhole() { finishResponse(isReusable: false) } else { upstreamLost() }
+        if responseWasTakenWhole() { finishResponse(isReusable: false) } else { upstreamLost() }
     }
 
     private func upstreamLost() {
@@ -541,6 +547,7 @@ extension HTTPConnection {
     /// The response went out whole. `isReusable`: whether its connection may serve another one.
     final func finishResponse(isReusable: Bool = true) {
         guard let upstream else { return }
+        exchange.early.take()?.deliver()
         endRequestPump()
         let isWhole = exchange.request.isDone
         self.upstream = nil
@@ -569,6 +576,7 @@ extension HTTPConnection {
     }
 
     final func discardUpstream(for cause: FailureCause? = nil) {
+        exchange.early.take()?.deliver()
         endRequestPump()
         guard let old = upstream.take() else { return }
         countPumpedResponse(old)
@@ -620,7 +628,7 @@ extension HTTPConnection {
         if let deadline = exchange.callDeadline { return awaitCall(deadline) }
         lastProgress = context.loop.now
         takenThen = nil
-        setTimer(after: progressStep)
+        setTimer(after: context.settings.progressStep)
     }
 
     /// Until the response's head is due, or a body that still comes is to be judged, which is sooner.
@@ -634,11 +642,6 @@ extension HTTPConnection {
         case (let only?, nil), (nil, let only?): setTimer(at: only)
         case (nil, nil): break
         }
-    }
-
-    private var progressStep: Duration {
-        let (read, write) = (context.settings.readTimeout, context.settings.writeTimeout)
-        return read == .zero || write == .zero ? max(read, write) : min(read, write)
     }
 
     /// The deadline of a request with gRPC's content type; nil if it is no real call and keeps the usual limits. A sibling or node
@@ -688,7 +691,7 @@ extension HTTPConnection {
             return respondError(settings.timeoutError)
         }
         if clientTakes(), !stalled, !isSlow {
-            setTimer(after: progressStep)
+            setTimer(after: settings.progressStep)
             return
         }
         cut(at: .gateway, for: .clientTimeout)

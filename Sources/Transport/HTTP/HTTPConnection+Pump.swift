@@ -27,7 +27,7 @@ extension HTTPConnection {
             resumeClient()
         }
         if !exchange.response.isPumped, exchange.stage == .body, upstream.input.isEmpty, exchange.response.isLong(bytesMin),
-            service === upstream.channel, exchange.response.beginPump(from: service, to: client)
+            exchange.early == nil, service === upstream.channel, exchange.response.beginPump(from: service, to: client)
         {
             service.resumeReading()
         }
@@ -48,6 +48,7 @@ extension HTTPConnection {
         summary.bodyPassed = context.loop.now
         exchange.bodyWasSent = true
         lastProgress = context.loop.now
+        if let early = exchange.early { early.advance() }
     }
 
     /// Takes the request's body back from its pump, whose target is of no more use.
@@ -72,9 +73,9 @@ extension HTTPConnection {
         if exchange.response.isPumped { summary.responseBodyBytes &+= exchange.response.endPump(from: upstream.channel) }
     }
 
-    /// Whether the upstream broke only after its pump had taken the whole of the response: then it goes out whole.
-    final func responseWasPumpedWhole() -> Bool {
-        guard exchange.stage == .body, exchange.response.isDone else { return false }
+    /// Whether the upstream broke only after a pump or an `EarlyAnswer` had taken the whole response: then it goes out whole.
+    final func responseWasTakenWhole() -> Bool {
+        guard exchange.hasResponded, exchange.response.isDone else { return false }
         exchange.stage = .complete
         return true
     }

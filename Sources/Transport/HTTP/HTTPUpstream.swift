@@ -14,6 +14,17 @@ internal import PikoWire
 
 /// A connection to an HTTP origin: the service, or an agent's stream.
 open class HTTPUpstream: ChannelDelegate {
+    /// What becomes of the connection after a request.
+    public enum Ending: Sendable {
+        case keep
+        /// It is not used again, but the request doesn't say so.
+        case silent
+        /// The request says `Connection: close`.
+        case announced
+        /// The same, and a service that announces its close gets to close first. The side that does holds a port for a minute.
+        case byService
+    }
+
     public final let channel: Channel
     /// Whether at least one exchange ended well on it: a failure may then mean that the peer had given it up.
     public fileprivate(set) final var isReused = false
@@ -67,6 +78,8 @@ open class HTTPUpstream: ChannelDelegate {
 
     /// Whether it is closed after the exchange in progress, instead of going back to its pool.
     public final var retires = false
+    /// What follows the current request.
+    public final var ending = Ending.keep
     /// Whether it has carried a `ConnectionLogin`. It then belongs to one client and never returns to its pool.
     public internal(set) final var isDedicated = false
 
@@ -91,19 +104,29 @@ open class HTTPUpstream: ChannelDelegate {
     /// A pool keeps one such connection beyond its idle timeout.
     open var isReserve: Bool { false }
 
-    /// Whether the request that goes out must be the connection's last one.
-    open func endsAfterRequest(hasBody: Bool) -> Bool { false }
+    /// Whether the service itself reads what is sent, and no process of ours.
+    open var leadsToService: Bool { false }
 
-    /// A whole response has announced a close that has yet to arrive. True: the subclass has taken the channel.
-    open func awaitsAnnouncedClose() -> Bool { false }
+    /// Whether the peer may be an agent that reads the `AdmissionMark`.
+    open var takesAdmissionMark: Bool { false }
+
+    /// A request with a body is about to go out. The subclass may set `ending`.
+    open func willSendBody(isAdmitted: Bool) {}
+
+    /// The last response is whole, and the peer has yet to close. `isAnnounced`: it has said that it will.
+    /// True: the subclass has taken the channel.
+    open func closesLater(isAnnounced: Bool) -> Bool { false }
 
     /// What the exchange's request says about the connection. A connection that announces its close is not used again.
     final func announce(for exchange: borrowing Exchange) -> ConnectionMode {
-        let hasBody = exchange.framing != .none && exchange.framing != .length(0)
-        let isLast = endsAfterRequest(hasBody: hasBody) && !isDedicated
-        if isLast { retires = true }
+        if isDedicated {
+            ending = .keep
+        } else if exchange.framing != .none, exchange.framing != .length(0) {
+            willSendBody(isAdmitted: exchange.isAdmitted)
+        }
+        if ending != .keep { retires = true }
         if exchange.wantsUpgrade { return .upgrade }
-        return isLast ? .close : .keepAlive
+        return ending == .keep || ending == .silent ? .keepAlive : .close
     }
 
     /// Whether it waits for an exchange.
@@ -169,7 +192,7 @@ open class HTTPUpstream: ChannelDelegate {
         isReused = true
         let isKept = !retires && (isDedicated || pool?.put(self) ?? keepsOpen)
         guard isKept, !isDead else {
-            close()
+            closeAfterResponse()
             return
         }
         channel.resumeReading()
@@ -187,8 +210,7 @@ open class HTTPUpstream: ChannelDelegate {
 
     /// Ends the connection after a whole response that leaves it unfit for another.
     final func closeAfterResponse() {
-        let isCloseDue = !head.isPersistent && !hasPeerEnded && !isDead
-        if isCloseDue, awaitsAnnouncedClose() { return }
+        if !hasPeerEnded, !isDead, closesLater(isAnnounced: !head.isPersistent) { return }
         close()
     }
 

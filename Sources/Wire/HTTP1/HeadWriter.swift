@@ -43,6 +43,8 @@ public struct RequestRewrite: Sendable {
     public var isSecure = false
     /// Whether to say `x-piko-forward: true`.
     public var forward = false
+    /// Whether it gets the `AdmissionMark`.
+    public var isAdmitted = false
     /// Whether `x-piko-authorization` goes along.
     public var keepsAuthorization = false
     /// Whether `x-piko-endpoint` goes along.
@@ -147,6 +149,7 @@ public enum HeadWriter {
         output.append(rewrite.fields.span)
         rewrite.trace?.writeFields(without: ruled, into: &output)
         if rewrite.forward { output.append("x-piko-forward: true\r\n") }
+        if rewrite.isAdmitted { output.append(AdmissionMark.field) }
         if head.acceptsTrailers { output.append("TE: trailers\r\n") }
         writeFraming(rewrite.framing, into: &output)
         writeConnection(rewrite.connection, alsoNaming: head.acceptsTrailers ? "TE" : "", into: &output)

@@ -52,6 +52,7 @@ final class Endpoint {
     /// Whether the supervisor's last answer said that this tunnel was at a draining node.
     var wasLostInDrain = false
     var listeners = EndpointListeners()
+    lazy var bodyEndings = BodyEndings()
     /// Cached by `AffinityCookie`.
     var cookieName: [UInt8] = []
     var waiting = WaitingRequests()

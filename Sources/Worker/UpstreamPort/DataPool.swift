@@ -62,7 +62,19 @@ final class DataUpstream: HTTPUpstream {
         channel.write(preamble.span)
     }
 
-    override func endsAfterRequest(hasBody: Bool) -> Bool { hasBody && !traits.isHTTPListener }
+    override var leadsToService: Bool { !traits.isHTTPListener }
+    /// A node without the agent's session doesn't know its traits.
+    override var takesAdmissionMark: Bool { owner.traits(of: group)?.isHTTPListener != false }
+
+    override func willSendBody(isAdmitted: Bool) {
+        guard leadsToService else { return }
+        let table = owner.table
+        ending = owner.endpoint.bodyEndings.ending(isAdmitted: isAdmitted, workers: table.routes.workerCount, now: table.loop.now)
+    }
+
+    override func closesLater(isAnnounced: Bool) -> Bool {
+        isAnnounced && ending == .byService && owner.endpoint.bodyEndings.awaitClose(of: self, on: owner.table.loop)
+    }
 
     override func willHandOver() { keepAlive = .lasting }
 
@@ -123,7 +135,7 @@ private final class DataGroup {
 final class DataPool {
     /// The number under which the worker registered them.
     let id: UInt64
-    private unowned let table: DataTable
+    fileprivate unowned let table: DataTable
     fileprivate unowned let endpoint: Endpoint
     private var groups: [DataGroup] = []
     private var nextGroup = 0

@@ -18,7 +18,7 @@ final class DataTable {
     let telemetry: WorkerTelemetry
     let handover: WorkerHandover
     let agents: AgentTable
-    private let routes: RouteTable
+    let routes: RouteTable
     private let siblings: SiblingTable
     private let entrances: Entrances
     private let supervisor: SupervisorLink

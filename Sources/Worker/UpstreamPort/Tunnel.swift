@@ -10,8 +10,7 @@ import PikoTransport
 import PikoWire
 
 extension AgentTraits {
-    /// Only our HTTP listeners offer gRPC, and only they are known to read every body. Behind any other stream, an unread body could
-    /// become the next visitor's request. Go's HTTP server also cuts responses to bodies, unless the request says `Connection: close`.
+    /// Only our HTTP listeners offer gRPC, and only they are known to read every body. Any other stream needs `BodyEndings`.
     var isHTTPListener: Bool { contains(.carriesGRPC) }
 }
 
@@ -26,7 +25,21 @@ private final class TunnelUpstream: HTTPUpstream {
         super.init(channel, pool: tunnel.pool)
     }
 
-    override func endsAfterRequest(hasBody: Bool) -> Bool { hasBody && tunnel?.traits.isHTTPListener != true }
+    override var leadsToService: Bool { tunnel?.traits.isHTTPListener != true }
+    override var takesAdmissionMark: Bool { !leadsToService }
+
+    override func willSendBody(isAdmitted: Bool) {
+        guard leadsToService else { return }
+        // The original's agent cuts large responses to a body, unless the request says `Connection: close`.
+        guard let tunnel, tunnel.origin.isOurs else { return ending = .announced }
+        let table = tunnel.table
+        ending = tunnel.endpoint.bodyEndings.ending(isAdmitted: isAdmitted, workers: table.routes.workerCount, now: table.loop.now)
+    }
+
+    override func closesLater(isAnnounced: Bool) -> Bool {
+        guard isAnnounced, ending == .byService, let tunnel else { return false }
+        return tunnel.endpoint.bodyEndings.awaitClose(of: self, on: tunnel.table.loop)
+    }
 
     /// A request that waits for a stream may have this one.
     override func becameIdle() {
@@ -73,7 +86,7 @@ final class Tunnel: MuxSessionDelegate {
     let pool: UpstreamPool
     /// Streams that are dedicated to a client. Idle ones give way when the session is full or must end.
     fileprivate var logins: [ObjectIdentifier: TunnelUpstream] = [:]
-    private let table: TunnelTable
+    fileprivate let table: TunnelTable
     private(set) var session: MuxSession?
     let origin: TunnelOrigin
     /// Until when its time is in the tenant's totals; nil: it doesn't serve yet.

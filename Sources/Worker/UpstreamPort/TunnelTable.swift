@@ -48,7 +48,7 @@ final class TunnelTable {
     var limits: YamuxLimits
     let telemetry: WorkerTelemetry
     let admission: Admission
-    private let routes: RouteTable
+    let routes: RouteTable
     let agents: AgentTable
     private let data: DataTable
     private let siblings: SiblingTable

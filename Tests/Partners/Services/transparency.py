@@ -30,10 +30,9 @@ class Limit(NamedTuple):
     paths: set
     result: str
     reason: str
-    servers: set = set(SITES)
 
-    def applies(self, server, path, case):
-        return case == self.case and path in self.paths and server in self.servers
+    def applies(self, path, case):
+        return case == self.case and path in self.paths
 
 
 # The accepted differences. Their reasons are from "Request bodies" in docs/agent.md.
@@ -43,7 +42,6 @@ LIMITS = [
     Limit("work", {"http, flood"}, "202, cancelled", "another request can cancel work after an answer"),
     Limit("export", {"tcp, flood"}, "complete 200", NOT_PROBED),
     Limit("early-answer", {"tcp, flood"}, "202, lost", NOT_PROBED),
-    Limit("early-answer", {"http", "http, flood", "tcp"}, "202, lost", "an answer with Connection: close ends the upload", {"go"}),
 ]
 
 # Each endpoint's name, protocol, and the path in its `addr`.
@@ -93,7 +91,7 @@ class Comparison:
 
     def _judge(self, path, case, results):
         expected = CASES[case][1]
-        limits = {limit.result: limit.reason for limit in LIMITS if limit.applies(self.name, path, case)}
+        limits = {limit.result: limit.reason for limit in LIMITS if limit.applies(path, case)}
         clients = collections.defaultdict(list)
         for client, result in results.items():
             clients[result].append(client)

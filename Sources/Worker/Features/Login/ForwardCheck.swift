@@ -202,6 +202,8 @@ final class ForwardCheck: Channel {
             lines += TokenGuard.line(of: authorizations, for: client)
             return OwnAnswer(status: response.status, fields: lines, body: response.body, cause: .authRefused).send(on: client)
         }
+        // The check may have public paths of its own. On those, it names no visitor.
+        if lines.isEmpty, authorizations.isEmpty { visit.isStranger = true }
         if rule.isForOwner {
             visit.edits.added += lines
             visit.authorizations += authorizations

@@ -171,6 +171,7 @@ struct RuleCheck {
             // On a public path, a visitor whom the rule does not admit is anonymous.
             if isPublic(rule, head, bytes) {
                 isKnown = false
+                visit.isStranger = true
                 continue
             }
             if visit.isForgeable { throw Self.crossOrigin }

@@ -14,6 +14,8 @@ final class Visit {
     var visitor: Visitor?
     /// The request had a session, but another origin's page may have sent it.
     var isForgeable = false
+    /// A guard has let this request pass, but may refuse the visitor at other paths.
+    var isStranger = false
     var edits: FieldEdits
     /// The values of `Authorization` from forward auth. A check may echo the visitor's token, so they are judged when the request leaves.
     var authorizations: [[UInt8]] = []
@@ -75,8 +77,15 @@ final class Visit {
     /// Every request that leaves this worker passes here.
     @inline(__always)
     private static func edit(_ client: ProxyConnection, _ edits: FieldEdits?) {
+        if AdmissionMark.concerns(client.head) { ExchangeRules.mark(client, isAdmitted: isAdmitted(client)) }
         guard client.head.contains(.authorization) else { return ExchangeRules.edit(client, edits) }
         ExchangeRules.edit(client, TokenGuard.removingToken(of: client, besides: edits))
+    }
+
+    /// The worker that has the client decides on the `AdmissionMark`. Others pass it on.
+    private static func isAdmitted(_ client: ProxyConnection) -> Bool {
+        guard client.request.origin.isOurs else { return client.request.visit?.isStranger != true }
+        return client.withHeadBytes { AdmissionMark.isStated(client.head, $0) }
     }
 
     /// The request's fields that rules set. A forward auth question has those of another endpoint's rules.
