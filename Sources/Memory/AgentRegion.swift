@@ -178,9 +178,6 @@ public final class AgentRegion {
 
     private func home(_ key: UInt64) -> Int { Int(key >> 20) % slotCount }
 
-    /// The traits for a new session of an agent that checks visitors.
-    public func checkingVisitors(_ offered: AgentTraits) -> AgentTraits { offered.union(.checksVisitors) }
-
     /// Claims a slot for a session that the worker is about to register; `open` follows. nil: there is no room. `agent` is not 0.
     public func claim(_ key: UInt64, agent: UInt64, worker: UInt32, _ traits: AgentTraits = []) -> AgentPlace? {
         let home = home(key)

@@ -40,9 +40,6 @@ final class AgentTable {
         region.claim(endpoint.agentKey, agent: number, worker: worker, traits)
     }
 
-    /// The traits for a new session of an agent that checks visitors.
-    func checkingVisitors(_ offered: AgentTraits) -> AgentTraits { region.checkingVisitors(offered) }
-
     /// It takes requests from now on.
     func open(_ place: AgentPlace) { region.open(place) }
 

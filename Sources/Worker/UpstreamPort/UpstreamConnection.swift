@@ -144,7 +144,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         } catch {
             return refuseClaim(of: endpoint, status: error.status, error.message)
         }
-        if terms.offer?.offer.visitors != nil { terms.traits = port.tunnels.agents.checkingVisitors(terms.traits) }
+        if terms.offer?.offer.visitors != nil { terms.traits.insert(.checksVisitors) }
         if port.tunnels.refusesShed(terms.traits.listener, of: name) {
             return respondError(HTTPError(status: 503, reason: "this node is rebalancing its agents; try another node"))
         }
