@@ -22,11 +22,18 @@ extension GossipMachine {
         counters[.packetsIn] += 1
         counters[.packetBytesIn] += UInt64(bytes.count)
         guard bytes.count <= max(1_400, configuration.packetBytesMax) else { return counters[.droppedOversized] += 1 }
-        switch envelope.open(bytes, isStream: false, now: now) {
+        switch envelope.open(bytes, isStream: false, now: now, joinList: joinList) {
         case .dropped(let counter): counters[counter] += 1
-        case .own:
+        case .own: counters[.droppedReplay] += 1
+        case .ownGreeting(let address):
             counters[.droppedReplay] += 1
-            joinList.noteWelcome(of: envelope.life, from: from)
+            joinList.noteWelcome(of: envelope.life, at: address)
+        case .answer(let sender, let address, let body):
+            guard let message = decode(bytes, body) else { return }
+            guard let introduction = message.welcome else { return counters[.droppedMalformed] += 1 }
+            joinList.noteWelcome(of: sender, at: address)
+            heard(sender, now)
+            receiveWelcome(introduction, sender, now)
         case .misdirected(let sender): welcome(sender, from)
         case .greeting(let sender, let body):
             guard let message = decode(bytes, body) else { return }
@@ -51,7 +58,7 @@ extension GossipMachine {
     private mutating func receive(_ message: GossipMessage, _ sender: UInt64, _ from: GossipAddress, _ now: Instant) {
         heard(sender, now)
         for section in message.sections { apply(section, now) }
-        if let introduction = message.welcome { receiveWelcome(introduction, sender, from, now) }
+        if let introduction = message.welcome { receiveWelcome(introduction, sender, now) }
         if let life = message.relayed { heardOf(life, now) }
         if let life = message.relay { relay(life, for: sender, now) }
         if let hash = message.ack, hash == members.hash {
@@ -352,7 +359,7 @@ extension GossipMachine {
         }
         switch envelope.open(bytes, isStream: true, now: now) {
         case .dropped(let counter): counters[counter] += 1
-        case .misdirected, .greeting, .own: counters[.droppedReplay] += 1
+        case .misdirected, .greeting, .answer, .own, .ownGreeting: counters[.droppedReplay] += 1
         case .message(let sender, let body):
             if let message = decode(bytes, body) { return (sender, message) }
         }

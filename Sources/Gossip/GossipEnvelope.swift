@@ -30,8 +30,12 @@ struct GossipEnvelope {
         case greeting(sender: UInt64, body: Range<Int>)
         /// Sound, but for another life: the sender does not know that this node is a new one.
         case misdirected(sender: UInt64)
+        /// For the token of an address that this life has greeted (`JoinList`).
+        case answer(sender: UInt64, asked: GossipAddress, body: Range<Int>)
         /// This life has sent it, to an address that leads back to it.
         case own
+        /// The same, with that address's token.
+        case ownGreeting(asked: GossipAddress)
         case dropped(GossipCounter)
     }
 
@@ -78,13 +82,13 @@ struct GossipEnvelope {
         self.replayGuard = replayGuard
     }
 
-    /// Begins a message; its body is appended to the writer, then `seal` closes it.
-    mutating func begin(to recipient: UInt64, isStream: Bool, capacity: Int) -> GossipWriter {
+    /// Begins a message; its body is appended to the writer, then `seal` closes it. A token stands in for this node's life.
+    mutating func begin(to recipient: UInt64, from token: UInt64? = nil, isStream: Bool, capacity: Int) -> GossipWriter {
         var writer = GossipWriter(capacity: capacity)
         writer.write(byte: Self.formatVersion)
         writer.write(byte: (keys.isEmpty ? 0 : Self.signedFlag) | (isStream ? Self.streamFlag : 0))
         writer.write(clusterTag)
-        writer.write(life)
+        writer.write(token ?? life)
         writer.write(recipient)
         if isStream {
             streamNumber += 1
@@ -103,7 +107,7 @@ struct GossipEnvelope {
     }
 
     /// Judges bytes that came.
-    mutating func open(_ bytes: [UInt8], isStream: Bool, now: Instant) -> Opened {
+    mutating func open(_ bytes: [UInt8], isStream: Bool, now: Instant, joinList: JoinList = JoinList()) -> Opened {
         guard bytes.count > Self.headerBytes else { return .dropped(.droppedEnvelope) }
         var reader = GossipReader(bytes)
         guard let version = try? reader.byte(), let flags = try? reader.byte(), let tag = try? reader.number32(),
@@ -121,12 +125,15 @@ struct GossipEnvelope {
             guard isProven(bytes, end) else { return .dropped(.droppedSignature) }
         }
         if sender == life { return .own }
+        if let asked = joinList.address(withToken: sender, life: life) { return .ownGreeting(asked: asked) }
         guard replayGuard.accept(sender, number, isStream: isStream, now: now) else {
             return .dropped(.droppedReplay)
         }
         let body = Self.headerBytes..<end
         if recipient == life { return .message(sender: sender, body: body) }
-        return recipient == 0 ? .greeting(sender: sender, body: body) : .misdirected(sender: sender)
+        if recipient == 0 { return .greeting(sender: sender, body: body) }
+        guard let asked = joinList.address(withToken: recipient, life: life) else { return .misdirected(sender: sender) }
+        return .answer(sender: sender, asked: asked, body: body)
     }
 
     private func isProven(_ bytes: [UInt8], _ end: Int) -> Bool {

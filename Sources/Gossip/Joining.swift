@@ -11,21 +11,13 @@ extension GossipMachine {
         let namesOthers = joinList.addresses.contains { $0 != members[0].address }
         isJoining = namesOthers && !isJoined
         if namesOthers && isJoined { outputs.append(.change(.joined)) }
-        for address in strangers().prefix(8) { hello(address) }
+        for address in joinList.silentFirst(strangers()).prefix(8) { hello(address) }
     }
 
     /// The ID of a living node that advertises this address, or has answered there.
     public func livingNode(at address: GossipAddress) -> String? { joinList.livingNode(at: address, in: members) }
 
-    /// Addresses that no living member has.
-    private func strangers() -> [GossipAddress] {
-        guard !joinList.addresses.isEmpty || !lost.isEmpty else { return [] }
-        let candidates = joinList.addresses + lost.map(\.address)
-        var strange = Set(candidates)
-        strange.remove(members[0].address)
-        for place in members.living where !strange.isEmpty { strange.remove(members[place].address) }
-        return strange.isEmpty ? [] : candidates.filter { strange.contains($0) }
-    }
+    private func strangers() -> [GossipAddress] { joinList.strangers(with: lost.map(\.address), in: members) }
 
     mutating func contactStrangers(_ now: Instant) {
         exchanges.removeAll { $0.until <= now }
@@ -47,7 +39,8 @@ extension GossipMachine {
     }
 
     private mutating func hello(_ address: GossipAddress) {
-        var writer = beginPacket(to: 0)
+        let token = joinList.token(for: address, life: envelope.life)
+        var writer = envelope.begin(to: 0, from: token, isStream: false, capacity: 256)
         writer.write(.hello)
         writer.write(members[0].introduction)
         send(&writer, to: address)
@@ -62,9 +55,8 @@ extension GossipMachine {
         send(&writer, to: from)
     }
 
-    mutating func receiveWelcome(_ introduction: Introduction, _ sender: UInt64, _ from: GossipAddress, _ now: Instant) {
+    mutating func receiveWelcome(_ introduction: Introduction, _ sender: UInt64, _ now: Instant) {
         guard leaving == .no else { return }
-        joinList.noteWelcome(of: sender, from: from)
         if let place = members.place(of: sender) {
             // It is known and alive: a hello that was on its way. If it is held dead, it should hear of it.
             if members[place].isGone { ping(place, now) }

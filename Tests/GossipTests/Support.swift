@@ -14,6 +14,8 @@ struct Talk {
     var passes: (Int, Int) -> Bool = { _, _ in true }
     /// No stream comes about.
     var failsStreams = false
+    /// Further addresses of machines. No packet comes from them.
+    var floating: [GossipAddress: Int] = [:]
     /// Every packet that was sent, with who sent it and to whom.
     var sent: [(from: Int, to: Int, bytes: [UInt8])] = []
 
@@ -74,7 +76,7 @@ struct Talk {
         }
     }
 
-    private func place(of address: GossipAddress) -> Int? { machines.indices.first { Self.address($0) == address } }
+    private func place(of address: GossipAddress) -> Int? { floating[address] ?? machines.indices.first { Self.address($0) == address } }
 
     /// Lets time pass for these machines, or for all.
     mutating func pass(_ time: Duration, for some: [Int]? = nil) {

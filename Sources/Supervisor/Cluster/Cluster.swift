@@ -189,7 +189,7 @@ final class Cluster {
         let own = port.address
         let name = SocketAddress(text: advertised.gossip)
         return ClusterJoin(
-            node.loop, config.cluster.joinAddresses(defaultPort: own.port), hasJoined: hasJoined, hasServed: hasServed
+            node.loop, config.cluster.joinAddresses(defaultPort: own.port), hasJoined: hasJoined, hasServed: hasServed, bound: own
         ) { address in
             if address == name || address == own { return true }
             guard address.port == own.port, own.isUnspecified else { return false }

@@ -22,8 +22,9 @@ final class ClusterJoin {
     private let loop: Loop
     private let resolver: Resolver
     private var addresses: [BindAddress]
-    /// What each of `addresses` resolved to last.
+    /// What each of `addresses` resolved to last, without the addresses that stand for this node.
     private var resolved: [BindAddress: [SocketAddress]] = [:]
+    private let bound: SocketAddress?
     private let isOwn: (SocketAddress) -> Bool
     private var timer: CallbackTimer?
     private var limit: CallbackTimer?
@@ -47,13 +48,15 @@ final class ClusterJoin {
     private static let pauseMax = Duration.seconds(10)
 
     /// `isOwn`: whether an address is this node's own. `hasJoined`: the node joined before. `hasServed`: it was ready before, joined
-    /// or not, and stays so.
+    /// or not, and stays so. `bound`: the address of its gossip port.
     init(
-        _ loop: Loop, _ addresses: [BindAddress], hasJoined: Bool, hasServed: Bool = false, isOwn: @escaping (SocketAddress) -> Bool
+        _ loop: Loop, _ addresses: [BindAddress], hasJoined: Bool, hasServed: Bool = false, bound: SocketAddress? = nil,
+        isOwn: @escaping (SocketAddress) -> Bool
     ) {
         self.loop = loop
         resolver = Resolver(loop)
         self.addresses = addresses
+        self.bound = bound
         self.isOwn = isOwn
         let joins = !addresses.isEmpty && !hasJoined
         state = joins ? .joining : .joined
@@ -106,7 +109,7 @@ final class ClusterJoin {
     /// Names the first address that has not answered. The node's own addresses count as answered.
     func silence(hasAnswered: (SocketAddress) -> Bool) -> String? {
         for address in addresses {
-            let entry = JoinEntry(text: address.settingText, addresses: resolved[address] ?? [])
+            let entry = JoinEntry(text: address.settingText, addresses: resolved[address])
             if let silence = entry.silence(hasAnswered: { hasAnswered($0) || isOwn($0) }) { return silence }
         }
         return nil
@@ -131,10 +134,13 @@ final class ClusterJoin {
             resolver.resolve(host: address.host, port: address.port) { [weak self] answer in
                 guard let self, round == self.round else { return }
                 left -= 1
-                resolved[address] = try? BindPlan.distinct(answer.get())
                 switch answer {
-                case .success(let list): all += list
+                case .success(let list):
+                    let candidates = JoinEntry.candidates(among: BindPlan.distinct(list), of: address.host, boundTo: bound)
+                    resolved[address] = list.isEmpty ? nil : candidates
+                    all += candidates
                 case .failure(let error):
+                    resolved[address] = nil
                     failed = true
                     lookUpFailed(address.host, error.description)
                 }
