@@ -131,3 +131,11 @@ def test_stop_takes_longer_than_the_grace_period(name, key):
     grace = re.search(rf"<!-- table of {key}.*?\| `grace_period` \| `DURATION` \| `(\d+)m0s` \|", document, re.S)
     assert int(re.search(r"^TimeoutStopSec=(\d+)s$", text, re.M)[1]) > 60 * int(grace[1])
     assert re.match(rf"/usr/bin/piko(-agent)? {key} ", re.search(r"^ExecStart=(.+)$", text, re.M)[1])
+
+
+@pytest.mark.parametrize("name", [name for name in UNITS if name.endswith(".service")])
+def test_realtime_is_denied_by_a_limit_and_not_by_a_filter(name):
+    """Since systemd 263, RestrictRealtime denies sched_setattr, which the programs call. A capability would lift the limit."""
+    lines = (ROOT / "packaging" / "systemd" / name).read_text().splitlines()
+    assert "LimitRTPRIO=0" in lines and "CapabilityBoundingSet=" in lines
+    assert not any(line.startswith("RestrictRealtime") for line in lines)
