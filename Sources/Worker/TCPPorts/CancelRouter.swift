@@ -103,7 +103,7 @@ final class CancelRouter {
             if !detail.isEmpty { $0.field("err", detail) }
             if let local = request.stream.local { $0.field("addr", local.description) }
             if let address = request.arrival.peer.ip { $0.field("client_addr", address) }
-            $0.field("hint", "use psql 17 or later, a plain TCP port with PostgreSQL's own TLS, or piko connect (docs/ports.md)")
+            $0.field("hint", "use a plain TCP port with PostgreSQL's own TLS, or piko connect (docs/ports.md)")
         }
         request.stream.abort()
         port.connections.notServed(.proxy)

@@ -141,7 +141,7 @@ def test_psql(clusters, real_agent, daemon, folder):
     def is_sleeping():
         question = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
         return subprocess.check_output([*psql(fixed, "disable"), "-c", question], text=True).strip() == "1"
-    # psql 16 and older send the cancel request without TLS. test_ctrl_c_in_psql has the ports that can't tell its endpoint.
+    # psql sends the cancel request without TLS. test_ctrl_c_in_psql has the ports that can't tell its endpoint.
     for way in ways[:3]:
         with subprocess.Popen([*psql(*way), "-c", "select pg_sleep(600)"], stderr=subprocess.PIPE, text=True) as client:
             try:
