@@ -16,15 +16,10 @@
 /* Tickets that a client of TLS 1.3 gets with a handshake. Each costs a twentieth of a full one, and whoever resumes gets the next. */
 #define TICKETS_EACH 1
 
-struct pair {
+struct ctls_pair {
     X509 *certificate;
     EVP_PKEY *key;
     STACK_OF(X509) *chain;
-};
-
-struct certificate_name {
-    char *text; /* lower case; the first label may be "*" */
-    uint32_t pair;
 };
 
 struct kept_session {
@@ -37,10 +32,8 @@ struct ctls_context {
     bool is_server;
     bool trusts_everyone;
     BIO *unread_authorities; /* NULL: none, or they are in the store */
-    struct pair *pairs;
-    size_t pairs_count;
-    struct certificate_name *names; /* sorted by text, then as configured */
-    size_t names_count;
+    ctls_chooser chooser; /* NULL: every client gets the context's own certificate */
+    void *chooser_user;
     unsigned char ticket_keys[CTLS_TICKET_KEYS_MAX][CTLS_TICKET_KEY_BYTES];
     size_t ticket_keys_count;
     EVP_CIPHER *ticket_cipher; /* looked up once: by name it costs more than it encrypts */
@@ -63,6 +56,7 @@ struct ctls_session {
     bool offers_link;
     bool offers_zero_copy;
     bool takes_any_protocol;
+    bool has_chosen_pair; /* the context's own certificate has been replaced */
     struct shared_keys *shared_keys; /* NULL: only certificates prove a peer */
     bool finish_waits; /* the alert of the end waits for room in the socket */
 };

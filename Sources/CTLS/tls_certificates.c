@@ -1,4 +1,4 @@
-/* What certificates say about themselves, for people who look for a fault. Nothing is decided by it. */
+/* What certificates say about themselves: their names and dates, and a description for people who look for a fault. */
 #include "tls.h"
 
 #include <openssl/asn1.h>
@@ -88,4 +88,54 @@ size_t ctls_session_chain(const ctls_session *session, struct ctls_certificate *
     }
     ERR_clear_error();
     return count;
+}
+
+/* Appends a name and a space to the `used` bytes of the text. Returns its new length. */
+static size_t host_append(uint8_t *text, size_t size, size_t used, const unsigned char *name, int length) {
+    if (length <= 0 || length > HOST_BYTES_MAX || (size_t)length >= size - used) return used;
+    for (size_t index = 0; index < (size_t)length; index++) {
+        if (name[index] <= 0x20 || name[index] >= 0x7f) return used;
+    }
+    memcpy(text + used, name, (size_t)length);
+    text[used + (size_t)length] = ' ';
+    return used + (size_t)length + 1;
+}
+
+size_t ctls_pair_host_names(const ctls_pair *pair, uint8_t *text, size_t size) {
+    size_t used = 0;
+    GENERAL_NAMES *names = X509_get_ext_d2i(pair->certificate, NID_subject_alt_name, NULL, NULL);
+    for (int index = 0; index < sk_GENERAL_NAME_num(names); index++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, index);
+        if (name->type != GEN_DNS) continue;
+        used = host_append(text, size, used, ASN1_STRING_get0_data(name->d.dNSName), ASN1_STRING_length(name->d.dNSName));
+    }
+    GENERAL_NAMES_free(names);
+    ERR_clear_error();
+    return used;
+}
+
+size_t ctls_pair_common_name(const ctls_pair *pair, uint8_t *text, size_t size) {
+    X509_NAME *subject = X509_get_subject_name(pair->certificate);
+    int place = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    if (place < 0) return 0;
+    unsigned char *name = NULL;
+    int length = ASN1_STRING_to_UTF8(&name, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, place)));
+    size_t used = host_append(text, size, 0, name, length);
+    OPENSSL_free(name);
+    ERR_clear_error();
+    return used;
+}
+
+static struct ctls_validity validity_of(const X509 *certificate) {
+    return (struct ctls_validity){.not_before = seconds_of(X509_get0_notBefore(certificate)),
+                                  .not_after = seconds_of(X509_get0_notAfter(certificate))};
+}
+
+struct ctls_validity ctls_pair_validity(const ctls_pair *pair, bool includes_chain) {
+    struct ctls_validity shortest = validity_of(pair->certificate);
+    for (int index = 0; includes_chain && index < sk_X509_num(pair->chain); index++) {
+        struct ctls_validity next = validity_of(sk_X509_value(pair->chain, index));
+        if (next.not_after < shortest.not_after) shortest = next;
+    }
+    return shortest;
 }

@@ -41,16 +41,22 @@ struct CertificateFile: Equatable {
     var bytes: [UInt8]
     /// Authorities are alternatives, while a chain needs all its certificates.
     var isOfAuthorities = false
+    /// Nil if only parsing the bytes tells it.
+    var knownValidity: CertificateValidity?
 
     var dates: CertificateDates? {
+        (knownValidity ?? parsedValidity).map {
+            CertificateDates(
+                setting: setting, file: path, notBefore: $0.notBefore, notAfter: $0.notAfter, isSharedCopy: SharedCopy.exists(at: path))
+        }
+    }
+
+    private var parsedValidity: CertificateValidity? {
         let all = CertificateFacts.read(bytes)
         // A long bundle is read only in part.
         if isOfAuthorities, all.count == CertificateFacts.countMax { return nil }
         let decisive = isOfAuthorities ? all.max { $0.notAfter < $1.notAfter } : all.min { $0.notAfter < $1.notAfter }
-        return decisive.map {
-            CertificateDates(
-                setting: setting, file: path, notBefore: $0.notBefore, notAfter: $0.notAfter, isSharedCopy: SharedCopy.exists(at: path))
-        }
+        return decisive.map { CertificateValidity(notBefore: $0.notBefore, notAfter: $0.notAfter) }
     }
 
     /// The files in use, without the system's authorities.
@@ -62,8 +68,8 @@ struct CertificateFile: Equatable {
             + config.proxy.ports.withTLS.map({ ($0.setting, $0.tls, credentials.tcpPorts[$0.number]) })
         {
             guard let material else { continue }
-            for (pair, read) in zip(tls.pairs, material.certificates) {
-                files.append(CertificateFile(setting: setting, path: pair.certificate, bytes: read.certificate))
+            files += material.certificates.map {
+                CertificateFile(setting: setting, path: $0.files.certificate, bytes: $0.pair.certificate, knownValidity: $0.chainValidity)
             }
             if let bytes = material.clientAuthorities {
                 files.append(

@@ -16,7 +16,7 @@ package final class CertificateFeature: NodeFeature, OperationSource {
     private let parts: any FeatureParts
     private let region: CounterRegion
     private var files: [CertificateFile] = []
-    private var knownDates: [CertificateDates] = []
+    private var knownDates: [CertificateDates?] = []
 
     /// `region` has the counters of all processes.
     package init(_ parts: any FeatureParts, claims: any FeatureClaims, counters: Counters, region: CounterRegion) {
@@ -79,8 +79,11 @@ package final class CertificateFeature: NodeFeature, OperationSource {
 
     private var fileDates: [CertificateDates] {
         let used = CertificateFile.all(parts.credentials, config: parts.config)
-        if used != files { (files, knownDates) = (used, used.compactMap(\.dates)) }
-        return knownDates
+        knownDates = used.enumerated().map { index, file in
+            index < files.count && files[index] == file ? knownDates[index] : file.dates
+        }
+        files = used
+        return knownDates.compactMap(\.self)
     }
 
     package var problems: [Problem] {

@@ -26,6 +26,10 @@ public enum CredentialKind: UInt8, Sendable {
     case nodeAuthorities = 7
     /// The first port (2 bytes, little-endian) of the entry of `proxy.ports` to which the next entries of the port `tcp` belong.
     case tcpPort = 8
+    /// Between a certificate and its key: the pair's number (8 bytes, little-endian), and the text of its `CertificateSummary`.
+    case summary = 9
+    /// The port's next pairs, by their numbers. They were in the last bundle, or earlier in this one.
+    case knownPairs = 10
 }
 
 /// One entry of a bundle.
@@ -40,8 +44,8 @@ public struct CredentialEntry: Equatable, Sendable {
 public enum CredentialBundle {
     /// A whole bundle.
     public static let bytesMax = 64 << 20
-    /// Certificates of all ports.
-    public static let entriesMax = 16_384
+    /// Of all ports. A certificate takes up to three.
+    public static let entriesMax = 32_768
 
     static let headerBytes = 6
 
@@ -51,6 +55,21 @@ public enum CredentialBundle {
         buffer.append(port?.rawValue ?? 0)
         for index in 0..<4 { buffer.append(UInt8(truncatingIfNeeded: bytes.count >> (8 * index))) }
         buffer.append(bytes)
+    }
+
+    /// The bytes of a pair's number.
+    public static let numberBytes = 8
+
+    public static func append(pairNumber number: UInt64, to bytes: inout [UInt8]) {
+        for index in 0..<numberBytes { bytes.append(UInt8(truncatingIfNeeded: number >> (8 * index))) }
+    }
+
+    /// Reads the value of `knownPairs`, or the start of a `summary`.
+    public static func pairNumbers(_ bytes: Span<UInt8>) throws(ControlError) -> [UInt64] {
+        var numbers: [UInt64] = []
+        var cursor = Cursor()
+        while cursor.offset < bytes.count { numbers.append(try cursor.u64(bytes)) }
+        return numbers
     }
 
     /// Makes room in an empty buffer, so that it does not move, and leave a copy behind, while it is filled.

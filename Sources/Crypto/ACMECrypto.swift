@@ -33,10 +33,8 @@ package enum ACMECrypto {
     }
 
     /// A server's context from one text that holds a key and a chain.
-    package static func context(_ pem: SecretBytes, clientAuthorities: [UInt8]? = nil, name: String) throws(TLSError) -> TLSContext {
-        var pair = TLSCertificate(certificate: pem.withSpan { span in span.indices.map { span[$0] } }, key: pem)
-        defer { SecretBytes.wipe(&pair.certificate) }
-        return try TLSContext(server: [pair], clientAuthorities: clientAuthorities, name: name)
+    package static func context(_ pem: SecretBytes, name: String) throws(TLSError) -> TLSContext {
+        try TLSContext(server: ParsedCertificate(keyAndChain: pem), name: name)
     }
 
     private static func output(_ input: [UInt8], _ make: (UnsafePointer<UInt8>?, Int, UnsafeMutablePointer<UInt8>?) -> Int) -> [UInt8]? {

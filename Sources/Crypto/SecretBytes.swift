@@ -42,6 +42,11 @@ public final class SecretBytes: @unchecked Sendable {
         unsafe count == other.count && ctls_equal(bytes.baseAddress, other.bytes.baseAddress, count)
     }
 
+    /// Several times as fast as `isSame`, but its time depends on the bytes. Only for what no outsider can choose.
+    func holds(_ other: [UInt8]) -> Bool {
+        unsafe count == other.count && ctls_is_copy(bytes.baseAddress, other, count)
+    }
+
     /// Overwrites bytes that stay where they are.
     public static func wipe(_ bytes: inout MutableSpan<UInt8>) {
         unsafe bytes.withUnsafeMutableBufferPointer { unsafe ctls_wipe($0.baseAddress, $0.count) }

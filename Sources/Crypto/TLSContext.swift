@@ -15,13 +15,10 @@ public struct TLSError: Error, Equatable, Sendable, CustomStringConvertible {
     }
 
     public var part: Part
-    /// Which of the certificates or keys, as they were given.
-    public var index: Int
     public var description: String
 
-    public init(part: Part, index: Int = 0, description: String) {
+    public init(part: Part, description: String) {
         self.part = part
-        self.index = index
         self.description = description
     }
 }
@@ -34,13 +31,6 @@ public struct TLSCertificate: Sendable {
     public init(certificate: [UInt8], key: SecretBytes) {
         self.certificate = certificate
         self.key = key
-    }
-}
-
-extension TLSCertificate {
-    /// The names and wildcards that it is for, in lower case.
-    package var hostNames: [String] {
-        CertificateFacts.read(certificate).first?.names.lowercased().split { $0 == "," || $0 == " " }.map(String.init) ?? []
     }
 }
 
@@ -71,6 +61,7 @@ public final class TLSContext {
     /// Reads a client's files again. It returns nil if they are unchanged or unusable.
     package var reread: () -> TLSContext? = { nil }
     private var renewed: TLSContext?
+    private var chooser: (_ host: String?) -> [ParsedCertificate] = { _ in [] }
 
     /// The context for a client's next connection.
     package func latest() -> TLSContext {
@@ -94,15 +85,15 @@ public final class TLSContext {
     /// Makes records cheaper. Call it before any use of OpenSSL, and never in the library, because it affects the whole process.
     public static func reuseRecordBuffers() { ctls_reuse_record_buffers() }
 
-    /// For servers. The first certificate is for clients that name no host or an unknown one. With `clientAuthorities` (PEM) a
+    /// For servers. Clients get the certificate unless `chooseCertificates` finds another. With `clientAuthorities` (PEM) a
     /// client must have a certificate that they signed. Sessions are resumed at ports of the same `name` and authorities only.
     public init(
-        server certificates: [TLSCertificate], clientAuthorities: [UInt8]? = nil, name: String
+        server certificate: ParsedCertificate?, clientAuthorities: [UInt8]? = nil, name: String
     ) throws(TLSError) {
         unsafe core = try Self.make(isServer: true)
         isServer = true
         portName = name
-        for index in certificates.indices { try add(certificates[index], index) }
+        if let certificate { try use(certificate) }
         if let clientAuthorities { try trust(clientAuthorities) }
         let identity = MessageAuthentication(key: Array("piko TLS sessions".utf8)).code(
             for: (Array(name.utf8) + [0] + (clientAuthorities ?? [])).span)
@@ -114,7 +105,7 @@ public final class TLSContext {
         unsafe core = try Self.make(isServer: false)
         isServer = false
         portName = ""
-        if let certificate { try add(certificate, 0) }
+        if let certificate { try use(ParsedCertificate(certificate)) }
         switch trust {
         case .system:
             var fault = ctls_fault()
@@ -142,6 +133,24 @@ public final class TLSContext {
         SecretBytes.wipe(&joined)
     }
 
+    /// Asks for a server's certificates during each full handshake. The first one that the client supports is used, and the context's
+    /// own if there are none. The host is in lower case.
+    package func chooseCertificates(with chooser: @escaping (_ host: String?) -> [ParsedCertificate]) {
+        self.chooser = chooser
+        let choose: ctls_chooser = { user, session, host in
+            guard let user = unsafe user else { return false }
+            let context = unsafe Unmanaged<TLSContext>.fromOpaque(user).takeUnretainedValue()
+            var name: String?
+            if let host = unsafe host { name = unsafe String(cString: host) }
+            for certificate in context.chooser(name).reversed() {
+                let isTaken = withExtendedLifetime(certificate) { unsafe ctls_session_use(session, certificate.core) }
+                if !isTaken { return false }
+            }
+            return true
+        }
+        unsafe ctls_context_choose_with(core, choose, Unmanaged.passUnretained(self).toOpaque())
+    }
+
     /// Accepts only the protocol acme-tls/1 (RFC 8737) from now on.
     public func answerOnlyChallenges() { unsafe ctls_context_only_challenges(core) }
 
@@ -160,19 +169,11 @@ public final class TLSContext {
         return unsafe made
     }
 
-    private func add(_ pair: TLSCertificate, _ index: Int) throws(TLSError) {
+    /// Throws if the system's policy refuses the certificate.
+    func use(_ certificate: ParsedCertificate) throws(TLSError) {
         var fault = ctls_fault()
-        let isTaken = unsafe pair.certificate.withUnsafeBufferPointer { certificate in
-            pair.key.withSpan { key in
-                unsafe key.withUnsafeBufferPointer { key in
-                    unsafe ctls_context_add(core, certificate.baseAddress, certificate.count, key.baseAddress, key.count, &fault)
-                }
-            }
-        }
-        guard !isTaken else { return }
-        var error = Self.error(fault)
-        error.index = index
-        throw error
+        let isTaken = withExtendedLifetime(certificate) { unsafe ctls_context_use(core, certificate.core, &fault) }
+        if !isTaken { throw Self.error(fault) }
     }
 
     private func trust(_ authorities: [UInt8]) throws(TLSError) {
@@ -183,7 +184,7 @@ public final class TLSContext {
         if !isTaken { throw Self.error(fault) }
     }
 
-    private static func error(_ fault: ctls_fault) -> TLSError {
+    static func error(_ fault: ctls_fault) -> TLSError {
         let part: TLSError.Part =
             switch fault.part {
             case CTLS_PART_CERTIFICATE.rawValue: .certificate

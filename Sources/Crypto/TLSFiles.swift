@@ -12,7 +12,7 @@ public struct TLSFileError: Error, Equatable, Sendable, CustomStringConvertible 
 }
 
 /// A certificate's file and that of its key.
-public struct TLSFilePair: Equatable, Sendable {
+public struct TLSFilePair: Hashable, Sendable {
     public var certificate: String
     public var key: String
 
@@ -38,11 +38,18 @@ public struct TLSFilePair: Equatable, Sendable {
 private func contents<Failure: Error>(
     of path: String, _ bytesMax: Int, _ setting: String, _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
 ) throws(TLSFileError) -> [UInt8] {
+    var bytes = try rawContents(of: path, bytesMax, setting, read)
+    return PEMText.normalised(&bytes)
+}
+
+private func rawContents<Failure: Error>(
+    of path: String, _ bytesMax: Int, _ setting: @autoclosure () -> String,
+    _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
+) throws(TLSFileError) -> [UInt8] {
     do throws(Failure) {
-        var bytes = try read(path, bytesMax)
-        return PEMText.normalised(&bytes)
+        return try read(path, bytesMax)
     } catch {
-        throw TLSFileError(description: "\(setting): \(error)")
+        throw TLSFileError(description: "\(setting()): \(error)")
     }
 }
 
@@ -65,53 +72,73 @@ public struct TLSServerFiles: Equatable, Sendable {
     public func read<Failure: Error>(
         _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
     ) throws(TLSFileError) -> TLSServerMaterial {
+        var known = CheckedCertificates()
+        return try self.read(read, known: &known)
+    }
+
+    /// The same, but it parses only the pairs that are not `known` with these bytes.
+    public func read<Failure: Error>(
+        _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8], known: inout CheckedCertificates
+    ) throws(TLSFileError) -> TLSServerMaterial {
         var material = TLSServerMaterial(certificates: [])
-        for index in pairs.indices {
-            let certificate = try pairs[index].read(certificateSetting: name("cert", index), keySetting: name("key", index), read)
-            material.certificates.append(certificate)
+        var trial: TLSContext?
+        for (index, files) in pairs.enumerated() {
+            var certificate = try rawContents(of: files.certificate, TLSFilePair.certificateBytesMax, name("cert", index), read)
+            defer { SecretBytes.wipe(&certificate) }
+            var key = try rawContents(of: files.key, TLSFilePair.keyBytesMax, name("key", index), read)
+            defer { SecretBytes.wipe(&key) }
+            if let unchanged = known[files], unchanged.isFrom(certificate: certificate, key: key) {
+                material.certificates.append(unchanged)
+                continue
+            }
+            do throws(TLSError) {
+                let context = if let trial { trial } else { try TLSContext(server: nil, name: setting) }
+                trial = context
+                let checked = try CheckedCertificate(files, certificate: &certificate, key: &key, trial: context)
+                known.add(checked)
+                material.certificates.append(checked)
+            } catch {
+                throw explain(error, index)
+            }
         }
-        if !clientAuthorities.isEmpty {
-            material.clientAuthorities = try contents(
-                of: clientAuthorities, TLSFilePair.authoritiesBytesMax, "\(setting).client_cas", read)
-        }
-        do {
-            _ = try material.context(name: setting)
+        if clientAuthorities.isEmpty { return material }
+        material.clientAuthorities = try contents(of: clientAuthorities, TLSFilePair.authoritiesBytesMax, "\(setting).client_cas", read)
+        do throws(TLSError) {
+            _ = try TLSContext(server: nil, clientAuthorities: material.clientAuthorities, name: setting)
         } catch {
-            throw TLSFileError(description: "\(place(of: error)): \(error.description)")
+            throw explain(error, 0)
         }
         return material
     }
 
     private func name(_ word: String, _ index: Int) -> String { "\(setting).\(index == 0 ? word : "certs")" }
 
-    private func place(of error: TLSError) -> String {
-        switch error.part {
-        case .certificate: "\(name("cert", error.index)): \(pairs[error.index].certificate)"
-        case .key: "\(name("key", error.index)): \(pairs[error.index].key)"
-        case .authorities: "\(setting).client_cas: \(clientAuthorities)"
-        case .library: setting
-        }
+    /// `index`: the pair that was being read.
+    private func explain(_ error: TLSError, _ index: Int) -> TLSFileError {
+        let place =
+            switch error.part {
+            case .certificate: "\(name("cert", index)): \(pairs[index].certificate)"
+            case .key: "\(name("key", index)): \(pairs[index].key)"
+            case .authorities: "\(setting).client_cas: \(clientAuthorities)"
+            case .library: setting
+            }
+        return TLSFileError(description: "\(place): \(error.description)")
     }
 }
 
 /// What the files of a port hold.
 public struct TLSServerMaterial: Sendable {
-    public var certificates: [TLSCertificate]
+    public var certificates: [CheckedCertificate]
     public var clientAuthorities: [UInt8]?
 
-    public init(certificates: [TLSCertificate], clientAuthorities: [UInt8]? = nil) {
+    public init(certificates: [CheckedCertificate], clientAuthorities: [UInt8]? = nil) {
         self.certificates = certificates
         self.clientAuthorities = clientAuthorities
     }
 
-    /// The settings of the port with the name.
-    public func context(name: String) throws(TLSError) -> TLSContext {
-        try TLSContext(server: certificates, clientAuthorities: clientAuthorities, name: name)
-    }
-
     public func isSame(as other: TLSServerMaterial) -> Bool {
         clientAuthorities == other.clientAuthorities && certificates.count == other.certificates.count
-            && zip(certificates, other.certificates).allSatisfy { $0.isSame(as: $1) }
+            && zip(certificates, other.certificates).allSatisfy { $0 === $1 || $0.pair.isSame(as: $1.pair) }
     }
 }
 

@@ -17,9 +17,10 @@ import PikoTransport
 /// What a worker knows of TLS.
 final class WorkerTLS {
     let engine: TLSEngine
-    private var contexts: [ListenerKind: TLSContext] = [:]
-    /// Of `proxy.ports`, by each entry's first port.
-    private var tcpContexts: [UInt16: TLSContext] = [:]
+    private var ports: [CredentialOwner: Port] = [:]
+    /// The pairs of the last bundle, by their numbers.
+    private var knownFiles: [UInt64: FileCertificate] = [:]
+    private let parsed = ParsedCertificates()
     /// Towards other nodes. The context is made when it is first needed.
     private var nodeMaterial: TLSClientMaterial?
     private var nodeContext: TLSContext?
@@ -29,26 +30,23 @@ final class WorkerTLS {
     /// Whether the operator has said how nodes verify each other. The cluster key then replaces no certificate.
     private var requiresCertificates = false
     /// For links that the key alone proves.
-    private lazy var bareContext = try? TLSContext(server: [], name: "link")
+    private lazy var bareContext = try? TLSContext(server: nil, name: "link")
     private var settings: [PortTLS] = []
     let automatic = AutomaticCertificates()
-    /// What the contexts of automatic certificates share with their port.
     private var tickets: [SecretBytes] = []
-    private var clientAuthorities: [ListenerKind: [UInt8]] = [:]
     private var demands = ClientAuthorities()
     /// The ports for which the last bundle had CAs of clients.
-    private var guarded: Set<Owner> = []
+    private var guarded: Set<CredentialOwner> = []
     /// Ports that demand client certificates since a reload whose bundle was lost. They refuse everybody until the next bundle.
-    private var closed: Set<Owner> = []
-    /// The names of each port's own certificates, with their latest end in Unix seconds. They come before automatic ones.
-    private var fileNames: [ListenerKind: [String: Int64]] = [:]
+    private var closed: Set<CredentialOwner> = []
 
-    /// Whose certificates a bundle's entries are. Only `tcp` has numbers.
-    private struct Owner: Hashable {
-        let kind: ListenerKind
-        let number: UInt16
-
-        var contextName: String { kind == .tcp ? "tcp \(number)" : "\(kind.name)" }
+    /// What the last bundle had for a port.
+    private struct Port {
+        /// It has the first file's certificate, and asks for any other during the handshake.
+        let context: TLSContext
+        var clientAuthorities: [UInt8]?
+        var files: [FileCertificate] = []
+        var index = CertificateIndex([])
     }
 
     /// How a connection of a port begins.
@@ -79,10 +77,10 @@ final class WorkerTLS {
         return demands.configure(config)
     }
 
-    private static func portsWithClientAuthorities(_ config: ServerConfig) -> Set<Owner> {
+    private static func portsWithClientAuthorities(_ config: ServerConfig) -> Set<CredentialOwner> {
         let own = PortSettings.table(config).filter { !$0.tls.clientAuthorities.isEmpty }
         let others = config.proxy.ports.withTLS.filter { !$0.tls.clientAuthorities.isEmpty }
-        return Set(own.map { Owner(kind: $0.kind, number: 0) } + others.map { Owner(kind: .tcp, number: $0.number) })
+        return Set(own.map { CredentialOwner(kind: $0.kind) } + others.map { CredentialOwner(kind: .tcp, number: $0.number) })
     }
 
     /// Whether requests to other nodes share links. Without TLS they don't, so that their bytes are spliced.
@@ -103,46 +101,66 @@ final class WorkerTLS {
     /// How a connection that comes from outside begins.
     func beginning(_ port: ListenerKind) -> Beginning {
         guard settings[port.place].isEnabled else { return .plain }
-        guard !closed.contains(Owner(kind: port, number: 0)) else { return .refused }
-        return contexts[port].map { .secure($0) } ?? .refused
+        return beginning(withFilesOf: CredentialOwner(kind: port))
     }
 
-    /// Whether the port's context depends on the name in the ClientHello.
+    private func beginning(withFilesOf owner: CredentialOwner) -> Beginning {
+        guard !closed.contains(owner), let port = ports[owner], !port.files.isEmpty else { return .refused }
+        return .secure(port.context)
+    }
+
+    /// Whether a handshake at the port may wait or be refused, depending on the name in the ClientHello.
     func isAutomatic(_ port: ListenerKind) -> Bool { settings[port.place].isAutomatic }
 
     /// Whether one of the port's certificate files serves the name. An expired file yields to a valid automatic certificate.
     func hasFile(for name: String, at port: ListenerKind) -> Bool {
-        guard let ends = fileNames[port] else { return false }
+        guard let index = ports[CredentialOwner(kind: port)]?.index else { return false }
         let now = Int64(SystemClock.unixSeconds)
-        if ends[name] ?? 0 > now { return true }
-        guard let end = ends[Wildcard.oneLabel(covering: name)] ?? ends[name] else { return false }
+        let exactEnd = index.latestEnd(of: name)
+        if exactEnd ?? 0 > now { return true }
+        guard let end = index.latestEnd(of: Wildcard.oneLabel(covering: name)) ?? exactEnd else { return false }
         return end > now || automatic.status(of: name).notAfter <= now
     }
 
     /// How a client of such a port begins. Nil: its certificate is being ordered.
     func beginning(_ port: ListenerKind, name asked: String?, mayWait: Bool) -> Beginning? {
-        if asked == nil, contexts[port] != nil { return beginning(port) }
-        let name = asked ?? automatic.mainName
-        if hasFile(for: name, at: port) { return beginning(port) }
-        switch automatic.choice(for: name, mayWait: mayWait) {
+        switch automaticChoice(for: asked, at: port, mayWait: mayWait) {
         case .ordering: return nil
         case .nothing: return beginning(port)
-        case .certificate(let key):
-            guard settings[port.place].clientAuthorities.isEmpty || clientAuthorities[port] != nil else { return .refused }
-            let context = automatic.context(key, port) { pem in
-                let context = try? ACMECrypto.context(pem, clientAuthorities: clientAuthorities[port], name: "\(port.name)")
-                context?.setTicketKeys(tickets)
-                return context
+        case .certificate(let certificate):
+            let owner = CredentialOwner(kind: port)
+            guard settings[port.place].clientAuthorities.isEmpty || guarded.contains(owner) else { return .refused }
+            guard parsed[certificate] != nil else { return .refused }
+            // A bundle does not name a port that has no files at all.
+            if ports[owner] == nil, let context = try? makeContext(owner, certificate: nil, clientAuthorities: nil) {
+                context.setTicketKeys(tickets)
+                ports[owner] = Port(context: context)
             }
-            return context.map { .secure($0) } ?? .refused
+            return ports[owner].map { .secure($0.context) } ?? .refused
         }
     }
 
-    /// The same for an entry of `proxy.ports` that terminates TLS.
+    /// Files come before automatic certificates.
+    private func automaticChoice(for asked: String?, at port: ListenerKind, mayWait: Bool) -> AutomaticCertificates.Choice {
+        if asked == nil, ports[CredentialOwner(kind: port)]?.files.isEmpty == false { return .nothing }
+        let name = asked ?? automatic.mainName
+        return hasFile(for: name, at: port) ? .nothing : automatic.choice(for: name, mayWait: mayWait)
+    }
+
+    /// What a handshake offers. Empty: the port's first file.
+    private func certificates(for name: String?, at owner: CredentialOwner) -> [ParsedCertificate] {
+        let mayBeAutomatic = owner.kind != .tcp && isAutomatic(owner.kind)
+        if mayBeAutomatic, case .certificate(let certificate) = automaticChoice(for: name, at: owner.kind, mayWait: false) {
+            return parsed[certificate].map { [$0] } ?? []
+        }
+        guard let name, let port = ports[owner], port.files.count > 1 else { return [] }
+        let positions = port.index.choice(for: name, at: Int64(SystemClock.unixSeconds))
+        return positions == [0] ? [] : positions.compactMap { parsed[port.files[$0].certificate] }
+    }
+
+    /// How a connection begins at an entry of `proxy.ports` that terminates TLS.
     func beginning(_ port: TCPPortConfig) -> Beginning {
-        let number = port.address.numbers.lowerBound
-        guard !closed.contains(Owner(kind: .tcp, number: number)) else { return .refused }
-        return tcpContexts[number].map { .secure($0) } ?? .refused
+        beginning(withFilesOf: CredentialOwner(kind: .tcp, number: port.address.numbers.lowerBound))
     }
 
     /// A connection to that port of another node, which speaks TLS if this node's own port does.
@@ -156,57 +174,42 @@ final class WorkerTLS {
     }
 
     /// Takes what is in the bundle in place of what was there.
-    func take(_ bundle: Span<UInt8>) throws {
-        var ports: [Owner: TLSServerMaterial] = [:]
-        var number: UInt16 = 0
-        func owner(_ port: ListenerKind) -> Owner { Owner(kind: port, number: port == .tcp ? number : 0) }
-        var tickets: [SecretBytes] = []
-        var nodes: TLSClientMaterial?
-        var certificate: [UInt8] = []
-        for entry in try CredentialBundle.entries(bundle) {
-            switch (entry.kind, entry.port) {
-            case (.certificate, _?), (.nodeCertificate, nil): certificate = [UInt8](copying: bundle.extracting(entry.range))
-            case (.key, let port?):
-                ports[owner(port), default: TLSServerMaterial(certificates: [])].certificates.append(
-                    TLSCertificate(certificate: certificate, key: SecretBytes(copying: bundle.extracting(entry.range))))
-            case (.clientAuthorities, let port?):
-                ports[owner(port), default: TLSServerMaterial(certificates: [])].clientAuthorities = [UInt8](
-                    copying: bundle.extracting(entry.range))
-            case (.tcpPort, nil) where entry.range.count == 2:
-                number = UInt16(bundle[entry.range.lowerBound]) | UInt16(bundle[entry.range.lowerBound + 1]) << 8
-            case (.ticketKey, nil): tickets.append(SecretBytes(copying: bundle.extracting(entry.range)))
-            case (.nodeAuthorities, nil):
-                let authorities = [UInt8](copying: bundle.extracting(entry.range))
-                nodes = TLSClientMaterial(trust: authorities.isEmpty ? .everyone : .checkedAuthorities(authorities))
-            case (.nodeKey, nil): nodes?.certificate = TLSCertificate(certificate: certificate, key: SecretBytes(copying: bundle.extracting(entry.range)))
-            default: throw ControlError.invalidValue
-            }
-        }
-        var fresh: [ListenerKind: TLSContext] = [:]
-        var freshTCP: [UInt16: TLSContext] = [:]
-        for (port, material) in ports where !material.certificates.isEmpty {
-            // A session is resumed only under the same name, so a ticket of one port or role opens no other.
-            let context = try material.context(name: port.contextName)
-            context.setTicketKeys(tickets)
-            if port.kind == .tcp { freshTCP[port.number] = context } else { fresh[port.kind] = context }
-        }
-        (contexts, tcpContexts) = (fresh, freshTCP)
+    func take(_ bytes: Span<UInt8>) throws {
+        let bundle = try IncomingBundle(bytes, known: knownFiles)
+        var fresh: [CredentialOwner: Port] = [:]
+        for (owner, material) in bundle.ports { fresh[owner] = try makePort(owner, material) }
+        ports = fresh
+        knownFiles = bundle.files
+        tickets = bundle.tickets
+        for port in ports.values { port.context.setTicketKeys(tickets) }
         guarded = Set(ports.filter { $0.value.clientAuthorities != nil }.keys)
         closed = []
-        (self.tickets, clientAuthorities, fileNames) = (tickets, [:], [:])
-        for (port, material) in ports where port.kind != .tcp {
-            clientAuthorities[port.kind] = material.clientAuthorities
-            for pair in material.certificates {
-                let end = CertificateFacts.read(pair.certificate).first?.notAfter ?? 0
-                fileNames[port.kind, default: [:]].merge(pair.hostNames.map { ($0, end) }, uniquingKeysWith: max)
-            }
-        }
-        automatic.forgetContexts()
-        nodeMaterial = nodes
-        nodeContext = nil
+        let hasSameNodes = bundle.nodes.map { nodeMaterial?.isSame(as: $0) == true } ?? false
+        if !hasSameNodes { (nodeMaterial, nodeContext) = (bundle.nodes, nil) }
         let bundles = Dictionary(uniqueKeysWithValues: ports.map { ($0.key.contextName, $0.value.clientAuthorities) })
         for (name, authorities) in demands.replace(with: bundles.compactMapValues(\.self)) {
-            engine.endClients(refusedBy: try TLSContext(server: [], clientAuthorities: authorities, name: name))
+            engine.endClients(refusedBy: try TLSContext(server: nil, clientAuthorities: authorities, name: name))
         }
+    }
+
+    /// Parses nothing unless the port's first pair or its clients' CAs have changed.
+    private func makePort(_ owner: CredentialOwner, _ material: IncomingBundle.Port) throws -> Port {
+        let former = ports[owner]
+        let first = material.files.first?.certificate
+        let context: TLSContext
+        if let former, former.files.first?.certificate === first, former.clientAuthorities == material.clientAuthorities {
+            context = former.context
+        } else {
+            context = try makeContext(owner, certificate: first?.parse(), clientAuthorities: material.clientAuthorities)
+        }
+        let index = CertificateIndex(material.files.map(\.summary), after: former?.index)
+        return Port(context: context, clientAuthorities: material.clientAuthorities, files: material.files, index: index)
+    }
+
+    private func makeContext(_ owner: CredentialOwner, certificate: ParsedCertificate?, clientAuthorities: [UInt8]?) throws -> TLSContext {
+        // A session is resumed only under the same name, so a ticket of one port or role opens no other.
+        let context = try TLSContext(server: certificate, clientAuthorities: clientAuthorities, name: owner.contextName)
+        context.chooseCertificates { [unowned self] in certificates(for: $0, at: owner) }
+        return context
     }
 }

@@ -172,8 +172,13 @@ static ctls_context *context_make(bool is_server, const struct pem *pem) {
     struct ctls_fault fault;
     ctls_context *made = ctls_context_create(is_server, &fault);
     CHECK(made != NULL);
-    if (is_server) CHECK(ctls_context_add(made, pem->certificate, pem->certificate_length, pem->key, pem->key_length, &fault));
-    else CHECK(ctls_context_trust(made, pem->certificate, pem->certificate_length, &fault));
+    if (is_server) {
+        ctls_pair *pair = ctls_pair_read(pem->certificate, pem->certificate_length, pem->key, pem->key_length, &fault);
+        CHECK(pair != NULL && ctls_context_use(made, pair, &fault));
+        ctls_pair_free(pair);
+    } else {
+        CHECK(ctls_context_trust(made, pem->certificate, pem->certificate_length, &fault));
+    }
     return made;
 }
 

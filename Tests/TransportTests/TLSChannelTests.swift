@@ -336,26 +336,24 @@ struct TLSWay: CustomTestStringConvertible, Sendable {
     }
 
     @Test func saysWhatIsWrongWithFiles() throws {
-        let good = try certificates.pair("server")
         func error(_ certificate: [UInt8], _ key: [UInt8]) -> TLSError? {
             do {
-                _ = try TLSContext(
-                    server: [good, TLSCertificate(certificate: certificate, key: SecretBytes(copying: key.span))], name: "test")
+                _ = try ParsedCertificate(TLSCertificate(certificate: certificate, key: SecretBytes(copying: key.span)))
                 return nil
             } catch { return error }
         }
         let pem = try certificates.bytes("server.pem")
         let key = try certificates.bytes("server.key")
         #expect(error(pem, key) == nil)
-        #expect(error([], key) == TLSError(part: .certificate, index: 1, description: "no certificate in it"))
-        #expect(error(key, key) == TLSError(part: .certificate, index: 1, description: "no certificate in it"))
-        #expect(error(pem, []) == TLSError(part: .key, index: 1, description: "no private key in it"))
-        #expect(error(pem, pem) == TLSError(part: .key, index: 1, description: "no private key in it"))
+        #expect(error([], key) == TLSError(part: .certificate, description: "no certificate in it"))
+        #expect(error(key, key) == TLSError(part: .certificate, description: "no certificate in it"))
+        #expect(error(pem, []) == TLSError(part: .key, description: "no private key in it"))
+        #expect(error(pem, pem) == TLSError(part: .key, description: "no private key in it"))
         let other = try certificates.bytes("other.key")
-        #expect(error(pem, other) == TLSError(part: .key, index: 1, description: "the key does not fit the certificate"))
+        #expect(error(pem, other) == TLSError(part: .key, description: "the key does not fit the certificate"))
         let locked = try certificates.bytes("locked.key")
         #expect(
-            error(pem, locked) == TLSError(part: .key, index: 1, description: "the key has a passphrase; only keys without one can be used"))
+            error(pem, locked) == TLSError(part: .key, description: "the key has a passphrase; only keys without one can be used"))
         let cut = Array(pem.prefix(pem.count / 2)) + Array("\n-----END CERTIFICATE-----\n".utf8)
         #expect(error(cut, key)?.description.hasPrefix("certificate 1 in it can't be read: ") == true)
         let chained = pem + Array("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n".utf8)

@@ -94,11 +94,16 @@ final class Certificates: Sendable {
     }
 
     func server(_ names: String..., clients: Bool = false, port: String = "test") throws -> TLSContext {
-        var pairs: [TLSCertificate] = []
-        for name in names { pairs.append(try pair(name)) }
+        var pairs: [ParsedCertificate] = []
+        for name in names { pairs.append(try ParsedCertificate(pair(name))) }
         var authorities: [UInt8]?
         if clients { authorities = try bytes("authority.pem") }
-        return try TLSContext(server: pairs, clientAuthorities: authorities, name: port)
+        let context = try TLSContext(server: pairs.first, clientAuthorities: authorities, name: port)
+        let index = CertificateIndex(pairs.map(\.summary))
+        context.chooseCertificates { [pairs] host in
+            index.choice(for: host ?? "", at: Int64(Date().timeIntervalSince1970)).map { pairs[$0] }
+        }
+        return context
     }
 
     func client(_ name: String? = nil, trust: TLSTrust? = nil) throws -> TLSContext {

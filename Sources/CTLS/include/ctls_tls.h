@@ -16,6 +16,8 @@
 
 /* Overwrites secret bytes in a way that the compiler does not leave out. */
 void ctls_wipe(void *bytes, size_t length);
+/* Compares bytes, and not in constant time. */
+bool ctls_is_copy(const uint8_t *one, const uint8_t *other, size_t length);
 
 /* Lets the library read its files and take its memory and randomness now, before files are out of reach. */
 void ctls_tls_prepare(void);
@@ -25,6 +27,7 @@ void ctls_reuse_record_buffers(void);
 /* ---- Contexts ---------------------------------------------------------------------------------------------------- */
 
 typedef struct ctls_context ctls_context;
+typedef struct ctls_session ctls_session;
 
 /* What was wrong with what a context was given, for people. */
 enum ctls_part {
@@ -43,10 +46,35 @@ struct ctls_fault {
 ctls_context *ctls_context_create(bool is_server, struct ctls_fault *fault);
 void ctls_context_free(ctls_context *context);
 
-/* Adds a certificate (PEM, its chain behind it) and its private key (PEM, without a passphrase). The first one of a server
- * is for clients that name no host, or one that no certificate has; a client has at most one. */
-bool ctls_context_add(ctls_context *context, const uint8_t *certificate, size_t certificate_length, const uint8_t *key,
-                      size_t key_length, struct ctls_fault *fault);
+/* A parsed certificate with its chain and its private key. Contexts and sessions keep what they use of it. */
+typedef struct ctls_pair ctls_pair;
+
+/* Parses a certificate (PEM, its chain behind it) and its private key (PEM, without a passphrase). NULL: `fault` says why. */
+ctls_pair *ctls_pair_read(const uint8_t *certificate, size_t certificate_length, const uint8_t *key, size_t key_length,
+                          struct ctls_fault *fault);
+void ctls_pair_free(ctls_pair *pair);
+
+/* Write the certificate's alternative DNS names, or its common name, each with a space behind it. They leave out what can't be a
+ * host name or does not fit, and return the number of bytes. */
+size_t ctls_pair_host_names(const ctls_pair *pair, uint8_t *text, size_t size);
+size_t ctls_pair_common_name(const ctls_pair *pair, uint8_t *text, size_t size);
+
+/* In seconds since 1970. */
+struct ctls_validity {
+    int64_t not_before, not_after;
+};
+/* The certificate's own, or that of the first one to expire among it and its chain. */
+struct ctls_validity ctls_pair_validity(const ctls_pair *pair, bool includes_chain);
+
+/* Makes the pair the context's own. False: the system's policy refuses it, for example for a short key. */
+bool ctls_context_use(ctls_context *context, const ctls_pair *pair, struct ctls_fault *fault);
+
+/* Called during a server's handshake. `host` is in lower case, or NULL if the client names no valid one. Unless the chooser calls
+ * ctls_session_use, the client gets the context's own pair. False fails the handshake. */
+typedef bool (*ctls_chooser)(void *user, ctls_session *session, const char *host);
+void ctls_context_choose_with(ctls_context *context, ctls_chooser chooser, void *user);
+/* Offers the pair instead of the context's. Of several pairs with the same kind of key, the last one counts. */
+bool ctls_session_use(ctls_session *session, const ctls_pair *pair);
 
 /* Trusts the certificates (PEM) and, through them, what they signed. For a server: from now on its clients must have one
  * that they signed. */
@@ -78,8 +106,6 @@ void ctls_context_identity(ctls_context *context, const uint8_t *identity);
 void ctls_context_ticket_keys(ctls_context *context, const uint8_t *keys, size_t count);
 
 /* ---- Sessions ---------------------------------------------------------------------------------------------------- */
-
-typedef struct ctls_session ctls_session;
 
 /* What a call came to when it is below 0. */
 enum ctls_result {

@@ -39,6 +39,8 @@ package final class WorkerProcess {
     package var isStalled: Bool { pinged &- ponged >= 2 }
     /// What the next heartbeat sends it again.
     package var missed: Set<MissedPart> = []
+    /// The numbers of the certificates in its last bundle. The next bundle need not repeat them.
+    package var knownCertificates: Set<UInt64> = []
     /// Kills it, when it is stuck.
     package var burial: CallbackTimer?
     /// Connections of this turn, by port.
@@ -58,6 +60,7 @@ package final class WorkerProcess {
 
     /// A worker that is still starting ends, and is replaced. Any other keeps its connections, and gets the part again.
     package func noteMissed(_ part: MissedPart) {
+        if part == .credentials { knownCertificates = [] }
         if isLinked { missed.insert(part) } else { link.fail("did not get \(part)") }
     }
 

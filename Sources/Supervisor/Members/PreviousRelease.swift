@@ -9,6 +9,9 @@ internal import PikoGossip
 
 /// How version 0.12.0 differs from this one.
 enum PreviousRelease {
+    /// Its workers refuse a bundle of credentials with summaries or numbers of pairs.
+    static func needsWholeBundles(workerVersion: String) -> Bool { ReleaseNumber(version: workerVersion) ?? .oldest < .own }
+
     /// Its workers announce this field, and those of earlier releases don't.
     private static let newestField = ControlFeatures(field: .stoppedSession)
 

@@ -14,12 +14,16 @@ import PikoMemory
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
+import PikoText
+import Synchronization
 
 extension NodeCredentials {
     fileprivate static let fileBytesMax = 8 << 20
+    /// The watch over the files, a reload and an `apply` all read every pair, and must parse only those that have changed.
+    private static let checked = Mutex(CheckedCertificates())
 
     /// Reads the files, and finds out whether they can be used. Nil: no port speaks TLS.
-    init?(reading config: ServerConfig, from snapshot: FileSnapshot? = nil) throws(ConfigError) {
+    init?(reading config: ServerConfig, listedIn list: TLSFileList? = nil, from snapshot: FileSnapshot? = nil) throws(ConfigError) {
         self.init()
         func read(_ path: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
             if let snapshot { return try snapshot.read(path, bytesMax: bytesMax) }
@@ -28,10 +32,24 @@ extension NodeCredentials {
         if config.acme.isEnabled, config.certificateFolder == nil {
             throw ConfigError("acme.accept_terms: certificates need a folder that survives restarts; set server.state_dir or acme.storage")
         }
-        guard config.speaksTLS else { return nil }
+        let list = list ?? TLSFileList(config)
+        guard list.speaksTLS else { return nil }
+        var known = Self.checked.withLock { $0 }
+        defer {
+            known.forgetUnused()
+            Self.checked.withLock { [known] in $0 = known }
+        }
         do throws(TLSFileError) {
-            for (port, files) in config.securePorts { ports[port] = try files.read(read) }
-            for port in config.proxy.ports.withTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(read) }
+            for (port, files) in list.ports {
+                // With a domain, the upstream port has all the pairs of the proxy port.
+                let twin = list.ports.first { $0.files.pairs == files.pairs }.flatMap { ports[$0.kind] }
+                var unread = files
+                if twin != nil { unread.pairs = [] }
+                var material = try unread.read(read, known: &known)
+                if let twin { material.certificates = twin.certificates }
+                ports[port] = material
+            }
+            for (number, files) in list.tcpPorts { tcpPorts[number] = try files.read(read, known: &known) }
             let own = try ownAuthorities(config, snapshot ?? FileSnapshot())
             nodes = try Self.readNodes(config.proxy.nodeTLS, alsoTrusting: own, read)
         } catch {
@@ -43,8 +61,13 @@ extension NodeCredentials {
     private func ownAuthorities(_ config: ServerConfig, _ snapshot: FileSnapshot) throws(TLSFileError) -> [UInt8] {
         guard !config.server.domain.isEmpty else { return [] }
         let roots = config.acme.isEnabled ? try Self.readIfPresent(config.acme.rootAuthorities, snapshot.read) : nil
-        let files = (ports[.proxy]?.certificates.map(\.certificate) ?? []) + [roots ?? []]
-        return files.filter { (try? TLSContext(clientTrusting: .authorities($0))) != nil }.flatMap { $0 + [0x0a] }
+        let usableRoots = [roots ?? []].filter { (try? TLSContext(clientTrusting: .authorities($0))) != nil }
+        // A node shows another one either its default certificate or one for the nodes' name. Workers parse all that they trust.
+        let nodeName = config.proxy.nodeTLS.serverName.lowercased()
+        let nodeNames = [nodeName, Wildcard.oneLabel(covering: nodeName)]
+        let all = ports[.proxy]?.certificates ?? []
+        let shown = Array(all.prefix(1)) + all.dropFirst().filter { $0.hostNames.contains(where: nodeNames.contains) }
+        return (shown.map(\.pair.certificate) + usableRoots).flatMap { $0 + [0x0a] }
     }
 
     /// Nil if the file is missing or forbidden. A transient error is thrown, or the node would go on without these CAs.
@@ -92,83 +115,6 @@ extension NodeCredentials {
         default: return false
         }
     }
-
-    /// The bytes of a memory file with all of it.
-    private func room(_ tickets: [SecretBytes]) -> Int {
-        func size(_ pair: TLSCertificate) -> Int { pair.certificate.count + pair.key.count + 2 * CredentialBundle.entryBytes }
-        var total = tickets.reduce(0) { $0 + $1.count + CredentialBundle.entryBytes }
-        total += tcpPorts.count * (CredentialBundle.entryBytes + 2)
-        for material in Array(ports.values) + tcpPorts.values {
-            total += material.certificates.reduce(0) { $0 + size($1) }
-            total += (material.clientAuthorities?.count ?? 0) + CredentialBundle.entryBytes
-        }
-        if let nodes {
-            if case .authorities(let bytes) = nodes.trust { total += bytes.count }
-            total += CredentialBundle.entryBytes + (nodes.certificate.map(size) ?? 0)
-        }
-        return total
-    }
-
-    /// A memory file with all of it.
-    func file(tickets: [SecretBytes], bytes count: inout UInt64) throws(SystemError) -> OwnedDescriptor {
-        var buffer = ByteBuffer()
-        CredentialBundle.makeRoom(room(tickets), in: &buffer)
-        for key in tickets { key.withSpan { CredentialBundle.append(.ticketKey, $0, to: &buffer) } }
-        func append(_ material: TLSServerMaterial, of port: ListenerKind) {
-            for pair in material.certificates {
-                CredentialBundle.append(.certificate, port: port, pair.certificate.span, to: &buffer)
-                pair.key.withSpan { CredentialBundle.append(.key, port: port, $0, to: &buffer) }
-            }
-            if let authorities = material.clientAuthorities {
-                CredentialBundle.append(.clientAuthorities, port: port, authorities.span, to: &buffer)
-            }
-        }
-        for (port, material) in ports { append(material, of: port) }
-        for (number, material) in tcpPorts {
-            let bytes = [UInt8(truncatingIfNeeded: number), UInt8(number >> 8)]
-            CredentialBundle.append(.tcpPort, bytes.span, to: &buffer)
-            append(material, of: .tcp)
-        }
-        if let nodes {
-            var authorities: [UInt8] = []
-            if case .authorities(let bytes) = nodes.trust { authorities = bytes }
-            CredentialBundle.append(.nodeAuthorities, authorities.span, to: &buffer)
-            if let pair = nodes.certificate {
-                CredentialBundle.append(.nodeCertificate, pair.certificate.span, to: &buffer)
-                pair.key.withSpan { CredentialBundle.append(.nodeKey, $0, to: &buffer) }
-            }
-        }
-        defer {
-            var span = buffer.mutableSpan
-            SecretBytes.wipe(&span)
-        }
-        count = UInt64(buffer.count)
-        return try MemoryFile.make(name: "piko-credentials", holding: buffer.span)
-    }
-}
-
-extension TLSServerFiles {
-    fileprivate init(_ setting: String, _ tls: PortTLS) {
-        let pairs = tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) }
-        self.init(setting: setting, pairs: pairs, clientAuthorities: tls.clientAuthorities)
-    }
-}
-
-extension ServerConfig {
-    /// The ports that speak TLS, and their files.
-    fileprivate var securePorts: [(ListenerKind, TLSServerFiles)] {
-        PortSettings.table(self).filter(\.tls.isEnabled).map { ($0.kind, TLSServerFiles("\($0.kind.name).tls", $0.tls)) }
-    }
-
-    fileprivate var speaksTLS: Bool { !securePorts.isEmpty || !proxy.ports.withTLS.isEmpty }
-
-    /// Every file of TLS.
-    fileprivate var filesOfTLS: [String] {
-        let files = securePorts.map(\.1) + proxy.ports.withTLS.map { TLSServerFiles($0.setting, $0.tls) }
-        var paths = files.flatMap { $0.pairs.flatMap { [$0.certificate, $0.key] } + [$0.clientAuthorities] }
-        paths += [proxy.nodeTLS.certificate, proxy.nodeTLS.key, proxy.nodeTLS.rootAuthorities]
-        return paths.filter { !$0.isEmpty }
-    }
 }
 
 /// The keys of tickets, and the watch over files that change.
@@ -180,6 +126,7 @@ final class NodeTLS {
     private var rotation: CallbackTimer?
     private var watch: CallbackTimer?
     private let files: FileWatch
+    private lazy var list = TLSFileList(lifecycle.setup.config)
 
     /// Three keys live as long as a session may be resumed (`SESSION_SECONDS` of CTLS), and no longer than a day.
     private static let rotateEvery = Duration.seconds(6 * 3_600)
@@ -198,7 +145,7 @@ final class NodeTLS {
 
     /// From now on keys change, and files are watched.
     func start() {
-        files.reset(to: WatchedFiles(known: lifecycle.setup.config.filesOfTLS.map { ($0, FileStamp(of: $0)) }))
+        files.reset(to: WatchedFiles(known: list.paths.map { ($0, FileStamp(of: $0)) }))
         rotation?.schedule(after: Self.rotateEvery)
         watch?.schedule(after: Self.lookEvery)
     }
@@ -212,8 +159,11 @@ final class NodeTLS {
     func give(_ setup: GenerationSetup, to process: WorkerProcess) {
         guard let credentials = setup.credentials else { return }
         do throws(SystemError) {
+            let known = PreviousRelease.needsWholeBundles(workerVersion: process.version) ? nil : process.knownCertificates
+            let bundle = OutgoingBundle(credentials, tickets: ticketKeys, known: known)
             var length: UInt64 = 0
-            let file = try credentials.file(tickets: ticketKeys, bytes: &length)
+            let file = try bundle.file(bytes: &length)
+            process.knownCertificates = bundle.certificates
             process.link.send(.credentials(bytes: length), taking: [file.take()])
         } catch {
             log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }
@@ -243,11 +193,13 @@ final class NodeTLS {
     /// Reads the files again when one of them is another than before.
     private func look() {
         watch?.schedule(after: Self.lookEvery)
-        guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup.config.speaksTLS else { return }
+        guard lifecycle.change.isNone, !lifecycle.isFrozen else { return }
         let setup = lifecycle.setup
+        list = list.updated(for: setup.config)
+        guard list.speaksTLS else { return }
         let authorities = SystemAuthorities.paths + [setup.config.acme.rootAuthorities]
         // After a rollback that could not read them, there are no credentials. Other paths make the watch read everything again.
-        let paths = setup.config.filesOfTLS + (setup.credentials == nil ? SystemAuthorities.paths : [])
+        let paths = list.paths + (setup.credentials == nil ? SystemAuthorities.paths : [])
         files.look(at: paths, with: authorities) { [unowned self] snapshot in
             // A reload may have read newer files meanwhile.
             guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup === setup else { return files.reset() }
@@ -259,7 +211,8 @@ final class NodeTLS {
 
     private func use(_ snapshot: FileSnapshot) {
         do throws(ConfigError) {
-            guard let fresh = try NodeCredentials(reading: lifecycle.setup.config, from: snapshot) else { return }
+            list = list.updated(for: lifecycle.setup.config)
+            guard let fresh = try NodeCredentials(reading: lifecycle.setup.config, listedIn: list, from: snapshot) else { return }
             if let old = lifecycle.setup.credentials, fresh.isSame(as: old) { return }
             lifecycle.setups[lifecycle.machine.currentGeneration] = lifecycle.setup.with(credentials: fresh)
             giveAll()

@@ -12,33 +12,26 @@ import PikoText
 final class AutomaticCertificates {
     /// What a name's handshake can use.
     enum Choice {
-        case certificate(String)
+        case certificate(LazyCertificate)
         case ordering
         case nothing
     }
 
     private struct Entry {
         var pem: SecretBytes?
+        var certificate: LazyCertificate?
         var notAfter: Int64 = 0
         var orderingUntil: Int64 = 0
         /// For the name's agents: why the last order failed.
         var reason = ""
-        var contexts: [ListenerKind: TLSContext] = [:]
-        /// Whether a context was used again since it was last in line for eviction.
-        var isBusy = false
     }
 
     /// Called after each batch of updates.
     var changed: () -> Void = {}
     private(set) var mainName = ""
     private var entries: [String: Entry] = [:]
-    /// The names that have contexts, the oldest first.
-    private var prepared: [String] = []
     private var httpAnswers: [String: [UInt8]] = [:]
     private var tlsAnswers: [String: SecretBytes] = [:]
-
-    /// A context takes about 40 KiB.
-    private static let preparedMax = 1_024
 
     /// Applies the updates in a memory file. False if the file did not arrive, or can't be read.
     @discardableResult
@@ -61,7 +54,9 @@ final class AutomaticCertificates {
         case .certificate:
             // The supervisor repeats certificates from time to time.
             let pem = SecretBytes(copying: value)
-            if entries[update.name]?.pem?.isSame(as: pem) != true { entries[update.name] = Entry(pem: pem, notAfter: update.time) }
+            if entries[update.name]?.pem?.isSame(as: pem) != true {
+                entries[update.name] = Entry(pem: pem, certificate: LazyCertificate(keyAndChain: pem), notAfter: update.time)
+            }
             entries[update.name]?.orderingUntil = 0
         case .ordering:
             entries[update.name, default: Entry()].orderingUntil = update.time
@@ -88,43 +83,19 @@ final class AutomaticCertificates {
     /// An expired certificate is the last resort: the client can then say what is wrong, and our own clock may be the wrong one.
     func choice(for name: String, mayWait: Bool) -> Choice {
         let now = Int64(SystemClock.unixSeconds)
-        let candidates = [name, Wildcard.oneLabel(covering: name)].compactMap { key in entries[key].map { (key: key, entry: $0) } }
-        if let valid = candidates.first(where: { $0.entry.notAfter > now }) { return .certificate(valid.key) }
-        if mayWait, candidates.contains(where: { $0.entry.orderingUntil > now }) { return .ordering }
+        let candidates = [name, Wildcard.oneLabel(covering: name)].compactMap { entries[$0] }
+        if let valid = candidates.first(where: { $0.notAfter > now })?.certificate { return .certificate(valid) }
+        if mayWait, candidates.contains(where: { $0.orderingUntil > now }) { return .ordering }
         if let main = challengeFallback(for: name) { return .certificate(main) }
-        return candidates.first { $0.entry.pem != nil }.map { .certificate($0.key) } ?? .nothing
+        return candidates.compactMap(\.certificate).first.map { .certificate($0) } ?? .nothing
     }
 
     /// The domain's certificate, while the name has an open HTTP challenge. A CDN may redirect the CA to HTTPS, and take any
     /// certificate from its origin. The challenge needs that handshake.
-    func challengeFallback(for name: String) -> String? {
+    func challengeFallback(for name: String) -> LazyCertificate? {
         guard name != mainName, hasHTTPChallenge(for: name) else { return nil }
         guard case .certificate(let main) = choice(for: mainName, mayWait: false) else { return nil }
         return main
-    }
-
-    /// The context for a name from `choice`. `make` creates it on first use.
-    func context(_ name: String, _ port: ListenerKind, make: (SecretBytes) -> TLSContext?) -> TLSContext? {
-        guard let entry = entries[name], let pem = entry.pem else { return nil }
-        if let known = entry.contexts[port] {
-            entries[name]?.isBusy = true
-            return known
-        }
-        let context = make(pem)
-        while prepared.count >= Self.preparedMax {
-            let oldest = prepared.removeFirst()
-            if entries[oldest]?.isBusy == true { prepared.append(oldest) } else { entries[oldest]?.contexts = [:] }
-            entries[oldest]?.isBusy = false
-        }
-        prepared.append(name)
-        entries[name]?.contexts[port] = context
-        return context
-    }
-
-    /// The keys of tickets or the clients' CAs have changed.
-    func forgetContexts() {
-        for name in prepared { entries[name]?.contexts = [:] }
-        prepared = []
     }
 
     private func hasHTTPChallenge(for host: String) -> Bool { httpAnswers.keys.contains { $0.hasPrefix("\(host)/") } }
