@@ -289,6 +289,16 @@ def check_refused(chart):
     return len(cases)
 
 
+def check_accepted(chart):
+    cases = yaml.safe_load((HERE / "accepted.yaml").read_text())
+    for case in cases:
+        try:
+            chart.render(with_image(case), name="piko", namespace="piko")
+        except helm.HelmError as error:
+            report(f"accepted.yaml {case}", f"is refused: {error}")
+    return len(cases)
+
+
 def check_notes(chart):
     """The notes offer no plain HTTP for a TLS port, and no Service name in place of the certificate's public name."""
     public = {"server": {"publicUrl": "https://*.piko.example.com"}}
@@ -384,6 +394,7 @@ def main():
         for line in key_stays.check(CHART):
             report("gossip-secret.yaml", line)
         print(f"refused.yaml: {check_refused(chart)} cases")
+        print(f"accepted.yaml: {check_accepted(chart)} cases")
         print(check_policies([*rendered, together]))
     if os.environ.get("PIKO_BIN"):
         for line in server_file.check_seccomp(CHART / "files/seccomp-io-uring.json"):

@@ -101,7 +101,7 @@
   says: gateway.grpc needs
 - values: {gateway: {gke: true}}
   says: gateway.gke needs
-- values: {gateway: {gke: true, upstream: {enabled: true, parentRefs: [{name: a}]}}}
+- values: {gateway: {gke: true, upstream: {enabled: true, parentRefs: [{name: a}]}}, auth: {upstream: {secretName: a, jwks: b}}}
   says: must be HTTPRoute
 - values: {gateway: {requestTimeout: never}}
   says: requestTimeout
@@ -113,3 +113,21 @@
   says: proxy.ports.0.access.allow is an empty allow list
 - values: {server: {config: {endpoints: [{match: wiki, allow_ip: null}]}}}
   says: endpoints.0.allow_ip is an empty allow list
+- values: {service: {upstream: {type: LoadBalancer}}}
+  says: service.upstream.type publishes the port for agents without a key
+- values: {service: {upstream: {type: NodePort}}, auth: {proxy: {secretName: a, hmacSecretKey: b}}}
+  says: service.upstream.type publishes
+- values: {ingress: {upstream: {enabled: true}}, service: {upstream: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8]}}}
+  says: ingress.upstream publishes
+- values: {gateway: {upstream: {enabled: true, parentRefs: [{name: a}]}}, tls: {upstream: {secretName: a}}}
+  says: gateway.upstream publishes
+- values: {service: {upstream: {type: NodePort}}, server: {config: {upstream: {tenants: [], auth: {audience: a, hmac_secret_key: ""}}}}}
+  says: service.upstream.type publishes
+- values: {server: {agentHost: a.test, config: {proxy: {access: {allow: [10.0.0.0/8]}}}}, service: {proxy: {type: LoadBalancer}}}
+  says: service.proxy.type publishes
+- values: {server: {agentHost: a.test}, service: {upstream: {type: LoadBalancer}}}
+  says: service.upstream.type publishes
+- values: {server: {agentHost: a.test}, ingress: {proxy: {enabled: true}}}
+  says: ingress.proxy publishes
+- values: {server: {config: {upstream: {host: a.test, bind_addr: ":8000"}}}, gateway: {proxy: {enabled: true, parentRefs: [{name: a}]}}}
+  says: gateway.proxy publishes

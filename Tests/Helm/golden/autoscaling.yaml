@@ -74,6 +74,8 @@ data:
       workers: 2
     shutdown_delay: "10s"
     upstream:
+      access:
+        allow: ["203.0.113.0/24"]
       bind_addr: ":8001"
       rebalance:
         threshold: 0.2
@@ -357,7 +359,7 @@ spec:
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
-        checksum/config: 7c30ad13a671a8f91cc49a1f5b1b8e614207d02d76ea3e5879de00fc9c9425a9
+        checksum/config: 6dc182bc4313cb13c2804546f73f2220d9540fc28de8cb3ffea17dc0538d8164
     spec:
       serviceAccountName: piko
       automountServiceAccountToken: false

@@ -33,6 +33,9 @@ data:
       workers: 2
     shutdown_delay: "10s"
     upstream:
+      auth:
+        jwks:
+          endpoint: "https://id.example.com/keys.json"
       bind_addr: ":8001"
 ---
 # Source: piko/templates/gateway.yaml
@@ -313,7 +316,7 @@ spec:
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
-        checksum/config: 1f3b3ae13748ef0a6df7147d9320a97fe359e16268be308b19362ff9202fdf38
+        checksum/config: 02ba09de42ce47cf265d5204606982263a808e8964881ca3f5859e6deb3f7cec
     spec:
       serviceAccountName: piko
       automountServiceAccountToken: false

@@ -34,6 +34,9 @@ data:
       workers: 2
     shutdown_delay: "10s"
     upstream:
+      auth:
+        jwks:
+          endpoint: "https://id.example.com/keys.json"
       bind_addr: ":8001"
 ---
 # Source: piko/templates/gateway.yaml
@@ -361,7 +364,7 @@ spec:
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
-        checksum/config: 018b421bde8bf1df3648da10dadf9475da36b61c9e662eb2080c8457ef14d089
+        checksum/config: 77ba7d47f4eab36a9b236316535c9c59aad9102a05a2f07efbd5732a7d22838a
     spec:
       serviceAccountName: piko
       automountServiceAccountToken: false

@@ -2,3 +2,5 @@
 gateway:
   upstream: {enabled: true, kind: HTTPRoute, parentRefs: [{name: public}], annotations: {example.com/a: b}}
 gossip: {auth: false}
+auth:
+  upstream: {jwksEndpoint: "https://id.example.com/keys.json"}

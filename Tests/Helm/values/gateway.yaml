@@ -2,3 +2,5 @@
 gateway:
   proxy: {enabled: true, parentRefs: [{name: public, namespace: gateways, sectionName: https}]}
   upstream: {enabled: true, parentRefs: [{name: public, namespace: gateways, sectionName: agents}]}
+auth:
+  upstream: {jwksEndpoint: "https://id.example.com/keys.json"}

@@ -50,7 +50,8 @@ def gateways(cluster):
     cluster.namespace("routes")
     route = {"enabled": True, "parentRefs": [{"name": "public"}]}
     # The routes need no running server, so no node takes its pod.
-    values = SMALL | {"gateway": {"proxy": route, "upstream": route}, "nodeSelector": {"missing": "label"}}
+    values = SMALL | {"gateway": {"proxy": route, "upstream": route}, "nodeSelector": {"missing": "label"},
+                      "auth": {"upstream": {"secretName": "agents", "hmacSecretKey": "hmac"}}}
     for number, (name, versions) in enumerate(RELEASES.items()):
         install_release(versions)
         wanted = next(iter(versions))

@@ -199,7 +199,8 @@ service:
     loadBalancerSourceRanges: []
     # -- Cluster, or Local: clients' addresses are then kept. The load balancer of a domain defaults to Local.
     externalTrafficPolicy: ""
-  # -- The same for agents. Where they come from outside, let it be a LoadBalancer that carries TCP (docs/kubernetes.md).
+  # -- The same for agents. Where they come from outside, use a LoadBalancer that carries TCP, and set auth.upstream
+  # (docs/kubernetes.md).
   upstream:
     type: ClusterIP
     port: 8001

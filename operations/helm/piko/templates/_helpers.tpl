@@ -234,6 +234,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if $values.domain }}{{ include "piko.configureDomain" (dict "config" $config "values" $values) }}{{ end }}
 {{- $config = mergeOverwrite $config (deepCopy $values.server.config) }}
 {{- include "piko.checkAllowLists" (dict "path" "" "value" $config) }}
+{{- include "piko.checkAgentAccess" (dict "config" $config "values" $values) }}
 {{- include "piko.yaml" $config | trim }}
 {{- end }}
 

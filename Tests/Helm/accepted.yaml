@@ -1,0 +1,20 @@
+# Values that the chart must accept, although they are close to some in refused.yaml.
+- {service: {proxy: {type: LoadBalancer}}, ingress: {proxy: {enabled: true}}}
+- {server: {agentHost: a.test}}
+- {server: {agentHost: a.test}, service: {proxy: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8]}}}
+- {server: {agentHost: a.test}, service: {proxy: {type: LoadBalancer}}, auth: {upstream: {secretName: a, hmacSecretKey: b}}}
+- {service: {upstream: {type: LoadBalancer, loadBalancerSourceRanges: [10.0.0.0/8]}}}
+- {service: {upstream: {type: LoadBalancer, annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: 10.0.0.0/8}}}}
+- {service: &public {upstream: {type: LoadBalancer}}, domain: a.test, acme: {acceptTerms: true}}
+- {service: *public, auth: {upstream: {secretName: a, rsaPublicKey: b}}}
+- {service: *public, auth: {upstream: {secretName: a, ecdsaPublicKey: b}}}
+- {service: *public, auth: {upstream: {secretName: a, jwks: b}}}
+- {service: *public, tls: {upstream: {secretName: a, clientCaSecretName: b}}}
+- {service: *public, server: {config: {server: {domain: a.test}}}}
+- {service: *public, server: {config: {upstream: {auth: {hmac_secret_key: "${KEY}"}}}}}
+- {service: *public, server: {config: {upstream: {tenants: [{id: a, auth: {hmac_secret_key_file: /etc/a}}]}}}}
+- {service: *public, server: {config: {upstream: {tenants_dir: /etc/tenants}}}}
+- {service: *public, server: {config: {upstream: {access: {allow: [10.0.0.0/8]}}}}}
+- {service: *public, server: {config: {upstream.access.allow: [10.0.0.0/8]}}}
+- {service: *public, extraArgs: [--upstream.auth.hmac-secret-key-file=/etc/key]}
+- {service: *public, extraArgs: [--upstream.auth.hmac-secret-key, $(KEY)]}
