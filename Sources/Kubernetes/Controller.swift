@@ -100,11 +100,7 @@ final class Controller {
                 known.append(slice)
             }
         }
-        var ingresses = ingresses.flatMap(\.objects)
-        for index in ingresses.indices {
-            guard case .address(let address, _, _) = ingresses[index].status else { continue }
-            ingresses[index].isServedElsewhere = address != reporter.ingressAddress && !ingresses[index].status.hasRecords
-        }
+        let ingresses = ingresses.flatMap(\.objects).map { $0.judgedByStatus(ownAddress: reporter.ingressAddress) }
         let classes = classes.flatMap(\.objects)
         cluster = Cluster(services: services.flatMap(\.objects), ingresses: ingresses, slices: known, classes: classes)
         let wasForeign = isClassForeign

@@ -28,11 +28,11 @@ import Testing
         "alb.ingress.kubernetes.io/scheme", "ingress.kubernetes.io/affinity",
     ])
     func anUnsupportedAnnotationIsNamedAndNotServed(name: String) throws {
-        #expect(answers([ingress("shop/i", ["a.test Prefix / a"], annotations: [name: "secret"])], "/") == ["503"])
-        let complaint = try #require(complaints([name: "secret"]).first)
+        #expect(answers([ingress("shop/i", ["a.test Prefix / a"], annotations: [name: "hidden"])], "/") == ["503"])
+        let complaint = try #require(complaints([name: "hidden"]).first)
         #expect(complaint.reason == "Unsupported" && !complaint.isNotice)
-        #expect(complaint.message.contains(name) && !complaint.message.contains("secret\""))
-        for (value, answer) in [("true", "a"), ("yes", "503"), ("false", "503")] {
+        #expect(complaint.message.contains(name) && !complaint.message.contains("hidden"))
+        for (value, answer) in [("true", "a"), ("yes", "503"), ("false", "503"), ("a/b, \(name)", "a"), ("a/b,true", "503")] {
             let one = ingress("shop/i", ["a.test Prefix / a"], annotations: [name: "x", "piko/ignore-unsupported": value])
             #expect(answers([one], "/") == [answer])
         }
@@ -59,7 +59,7 @@ import Testing
 
     @Test(arguments: [
         "piko/endpoint", "kubernetes.io/ingress.class", "meta.helm.sh/release-name", "external-dns.alpha.kubernetes.io/ttl",
-        "mynginx.org/x", "\(nginx)affinity", "\(nginx)affinity-mode", "\(nginx)session-cookie-name",
+        "login", "\(nginx)affinity", "\(nginx)affinity-mode", "\(nginx)session-cookie-name",
     ])
     func otherAnnotationsGetNoEvent(name: String) { #expect(complaints([name: "x"]).isEmpty) }
 
@@ -74,7 +74,7 @@ import Testing
         #expect(message(Self.login, hosts: ["a.test", "b.test"]).contains("its other endpoints"))
         #expect(!message(Self.login).contains("secret.test"))
         let many = (0..<50).map { ("\(Self.nginx)auth-\($0)" + String(repeating: "x", count: 55), "x") }
-        #expect(message(Dictionary(uniqueKeysWithValues: many)).hasSuffix(#"piko/ignore-unsupported: "true""#))
+        #expect(message(Dictionary(uniqueKeysWithValues: many)).hasSuffix("piko/ignore-unsupported to a list of these names"))
     }
 
     @Test(arguments: ["limit-rps", "auth-tls-secret", "denylist-source-range"])
@@ -83,6 +83,85 @@ import Testing
         let warning = "replaces only some"
         #expect(complaints(covered).first?.message.contains(warning) == false)
         #expect(complaints(covered.merging([Self.nginx + name: "5"]) { first, _ in first }).first?.message.contains(warning) == true)
+    }
+
+    @Test func aListOfExceptionsHidesNoLaterLogin() {
+        var annotations = ["example.com/note": "x", "piko/ignore-unsupported": "example.com/note,example.com/gone"]
+        #expect(complaints(annotations).map(\.reason) == ["AnnotationIgnored"])
+        annotations["\(Self.nginx)auth-url"] = "x"
+        let list = "example.com/note,\(Self.nginx)auth-url"
+        #expect(complaints(annotations).first?.message.hasSuffix("piko/ignore-unsupported: \"\(list)\"") == true)
+        annotations["piko/ignore-unsupported"] = list
+        #expect(complaints(annotations).map(\.reason) == ["AnnotationIgnored"])
+    }
+
+    @Test(arguments: [
+        ("0.0.0.0/0", "a"), ("0.0.0.0/0, ::/0", "a"), ("0.0.0.0/0,!127.0.0.0/8", "503"), ("0.0.0.0/0,10.0.0.0/8", "503"), ("", "503"),
+        (" , ", "503"),
+    ])
+    func anAllowListIsOpenOnlyIfItHasNothingButEveryone(list: String, answer: String) {
+        let allowing = ingress("shop/i", ["a.test Prefix / a"], annotations: ["higress.io/whitelist-source-range": list])
+        #expect(answers([allowing], "/") == [answer])
+        let denying = ingress("shop/i", ["a.test Prefix / a"], annotations: ["higress.io/denylist-source-range": list])
+        #expect(answers([denying], "/") == ["503"])
+    }
+
+    @Test(arguments: [
+        ("", false), ("nginx.test", false), ("piko.test", true), ("former.test piko/Holds.ingress.a.test", true),
+        ("piko.test piko/Holds.ingress.a.test piko/Unsupported.note", false), ("piko.test partner/Unsupported.note", false),
+        ("partner.test partner/Holds.ingress.a.test", false),
+    ])
+    func anUnknownAnnotationStopsOnlyAnIngressThatIsNotServed(status: String, isServed: Bool) {
+        let words = status.split(separator: " ").map { String($0) }
+        let one = ingress("shop/i", ["a.test Prefix / a"], annotations: ["example.com/note": "x"], status: words)
+        let outcome = plan(Self.backends, [one]).outcomes[one.metadata.key]
+        #expect(answers([one], "/") == [isServed ? "a" : "503"])
+        #expect(outcome?.complaints.map(\.reason) == [isServed ? "AnnotationUnknown" : "Unsupported"])
+        #expect(outcome?.unsupported.isEmpty == isServed)
+        #expect(outcome?.held == ["ingress.a.test"])
+    }
+
+    @Test func aGuardClosesAServedIngress() {
+        let annotations = ["example.com/sso-login": "x", "example.com/note": "x"]
+        let one = ingress("shop/i", ["a.test Prefix / a"], annotations: annotations, status: ["piko.test"])
+        #expect(answers([one], "/") == ["503"])
+        #expect(plan(Self.backends, [one]).outcomes[one.metadata.key]?.unsupported == ["sso-login", "note"])
+    }
+
+    @Test func aGuardOnABackendHoldsOnlyItsPaths() throws {
+        let one = ingress("shop/i", ["a.test Prefix / a", "a.test ImplementationSpecific /admin b"])
+        var annotations = ["alb.ingress.kubernetes.io/auth-type": "oidc"]
+        let refused = plan([backend("a"), annotatedService("b", annotations)], [one])
+        #expect(["/", "/admin", "/ADMIN", "/admin.php"].map { ask(refused.routes["ingress.a.test"], $0) } == ["a", "503", "503", "503"])
+        #expect(refused.summary == ["ingress.a.test a.test", "shop/i Unsupported"])
+        let outcome = try #require(refused.outcomes[one.metadata.key])
+        #expect(outcome.complaints.first?.message.hasPrefix("the paths to Service b are not served") == true)
+        #expect(outcome.complaints.first?.message.contains("piko rules add ingress.a.test --allow-domain") == true)
+        // With such a record, the Ingress would count as new, and an unknown annotation would close its other paths.
+        #expect(outcome.unsupported.isEmpty)
+        annotations["piko/ignore-unsupported"] = "alb.ingress.kubernetes.io/auth-type"
+        let excepted = plan([backend("a"), annotatedService("b", annotations)], [one])
+        #expect(ask(excepted.routes["ingress.a.test"], "/admin") == "b")
+        #expect(excepted.summary == ["ingress.a.test a.test", "shop/i AnnotationIgnored"])
+    }
+
+    @Test(arguments: ["Prefix /admin/panel", "Exact /Admin/Panel", "ImplementationSpecific /admin/panel(/|$)(.*)"])
+    func aHoldIgnoresCase(rule: String) {
+        let served = ingress("shop/site", ["a.test Prefix / a", "a.test Prefix /b b"])
+        let refused = ingress("shop/i", ["a.test \(rule) b"], annotations: Self.login)
+        #expect(answers([served, refused], "/admin/panel", "/ADMIN/PANEL", "/%41dmin/panel", "/B") == ["503", "503", "503", "a"])
+        #expect(answers([served, refused], "//x/ADMIN", "/ADMIN//PANEL") == ["400", "400"])
+    }
+
+    @Test(arguments: ["auth-tls-secret", "auth-tls-verify-client", "server-snippet"])
+    func aGuardOfTheWholeHostHoldsItsOtherIngresses(name: String) {
+        let served = ingress("shop/site", ["a.test Prefix / a", "a.test Exact /one a", "b.test Prefix / a"])
+        var annotations = [Self.nginx + name: "x"]
+        let refused = ingress("shop/i", ["a.test Prefix /admin b"], annotations: annotations)
+        #expect(answers([served, refused], "/", "/one", "/admin") == ["503", "503", "503"])
+        #expect(ask(plan(Self.backends, [served, refused]).routes["ingress.b.test"], "/", host: "b.test") == "a")
+        annotations["piko/ignore-unsupported"] = Self.nginx + name
+        #expect(answers([served, ingress("shop/i", ["a.test Prefix /admin b"], annotations: annotations)], "/", "/admin") == ["a", "b"])
     }
 
     @Test(arguments: [1, -1])
@@ -160,9 +239,16 @@ import Testing
         #expect(plan([ignoring]).summary == ["web--shop 10.0.0.1:80", "shop/web AnnotationIgnored"])
     }
 
-    @Test(arguments: ["service.beta.kubernetes.io/load-balancer-source-ranges", "konghq.com/plugins"])
-    func anAnnotationStopsALabelledService(name: String) {
-        let marks = #""labels": {"piko/expose": "true"}, "annotations": {"\#(name)": "10.0.0.0/8"}"#
-        #expect(plan([object("shop/web", age: 0, marks: marks, #""spec": {}"#)]).summary == ["shop/web Unsupported"])
+    @Test(arguments: [
+        ("konghq.com/plugins", false, false), ("cloud.google.com/backend-config", false, false),
+        ("service.beta.kubernetes.io/load-balancer-source-ranges", false, true),
+        ("service.beta.kubernetes.io/azure-allowed-ip-ranges", false, true), ("networking.gke.io/target-pool", true, true),
+        ("konghq.com/read-timeout", true, true),
+    ])
+    func onlyAGuardStopsAService(name: String, servesLabel: Bool, servesIngress: Bool) {
+        let web = annotatedService("web", isLabelled: true, [name: "10.0.0.0/8"])
+        #expect(plan([web]).summary == [servesLabel ? "web--shop web:80" : "shop/web Unsupported"])
+        let routes = plan([web], [ingress("shop/i", ["a.test Prefix / web"])]).routes["ingress.a.test"]
+        #expect(ask(routes, "/") == (servesIngress ? "web" : "503"))
     }
 }

@@ -35,10 +35,18 @@ func backend(_ name: String, in namespace: String = "shop") -> ServiceObject {
         spec: #""clusterIP": "\#(name)", "selector": {"a": "b"}"#)
 }
 
-/// Each rule is "HOST TYPE PATH SERVICE", where the host "-" stands for none.
+/// A Service with the annotations of other controllers, whose address is its name.
+func annotatedService(_ name: String, isLabelled: Bool = false, _ annotations: [String: String]) -> ServiceObject {
+    let notes = annotations.map { #""\#($0.key)": "\#($0.value)""# }.joined(separator: ",")
+    let marks = #""labels": {"piko/expose": "\#(isLabelled)"}, "annotations": {\#(notes)}"#
+    let spec = #""spec": {"ports": [{"name": "web", "port": 80}], "clusterIP": "\#(name)", "selector": {"a": "b"}}"#
+    return object("shop/\(name)", age: 0, marks: marks, spec)
+}
+
+/// Each rule is "HOST TYPE PATH SERVICE", where the host "-" stands for none. `status` is an address, and then its records.
 func ingress(
     _ path: String, age: Int = 0, className: String = "piko", _ rules: [String], fallback: String? = nil,
-    annotations: [String: String] = [:]
+    annotations: [String: String] = [:], status: [String] = []
 ) -> IngressObject {
     let notes = annotations.map { #""\#($0.key)": "\#($0.value)""# }.joined(separator: ",")
     let backend: (Substring) -> String = { #"{"service": {"name": "\#($0)", "port": {"name": "web"}}}"# }
@@ -47,9 +55,12 @@ func ingress(
         return #"{"host": "\#(words[0] == "-" ? "" : words[0])", "http": {"paths": [\#(path)]}}"#
     }
     let more = fallback.map { #", "defaultBackend": \#(backend($0[...]))"# } ?? ""
-    return object(
-        path, age: age, marks: #""annotations": {\#(notes)}"#,
-        #""spec": {"ingressClassName": "\#(className)", "rules": [\#(list.joined(separator: ","))]\#(more)}"#)
+    let spec = #""spec": {"ingressClassName": "\#(className)", "rules": [\#(list.joined(separator: ","))]\#(more)}"#
+    let records = status.dropFirst().map { #"{"error": "\#($0)"}"# }.joined(separator: ",")
+    let entry = status.first.map { #"{"hostname": "\#($0)", "ports": [\#(records)]}"# } ?? ""
+    let read: IngressObject = object(
+        path, age: age, marks: #""annotations": {\#(notes)}"#, spec + #", "status": {"loadBalancer": {"ingress": [\#(entry)]}}"#)
+    return read.judgedByStatus(ownAddress: "piko.test")
 }
 
 func plan(

@@ -74,7 +74,7 @@ import Testing
         var foreign = ingress("shop/foreign", className: "nginx", [])
         foreign.status = .address("piko.test")
         #expect(replica.writes(at: 0, [backend("a")], [ours, foreign], .connected(url: nil)) == ["piko.test"])
-        ours.status = .address("piko.test")
+        ours.status = .address("piko.test", held: ["ingress.a.test"])
         #expect(replica.writes(at: 1, [backend("a")], [ours], .failed("refused")).isEmpty)
         #expect(replica.writes(at: 9, [backend("a")], [ours], .failed("refused")) == ["event NotConnected"])
         ours.isOurs = false
@@ -88,6 +88,13 @@ import Testing
         ours.isOurs = false
         replica = Replica()
         #expect(replica.writes(at: 0, [], [ours], .connecting) == ["clear"])
+    }
+
+    @Test func anotherControllersAddressStaysUntilTheHostIsConnected() {
+        var replica = Replica()
+        let moved = ingress("shop/moved", ["a.test Prefix / a"], status: ["nginx.test"])
+        #expect(replica.writes(at: 0, [backend("a")], [moved], .connecting).isEmpty)
+        #expect(replica.writes(at: 1, [backend("a")], [moved], .connected(url: nil)) == ["piko.test"])
     }
 
     @Test func aFailingWriteGoesLastAndWaitsLongerEachTime() throws {

@@ -197,7 +197,8 @@ def test_an_ingress_claims_its_host_and_routes_each_request(cluster):
     assert len(controller.logged("connected", **{"endpoint-id": "ingress.www.shop.test"})) == 1
     wait_until(lambda: cluster.api.events("denied") == ["NotConnected"], 20 * SLOW, controller.tail)
     assert cluster.api.events("site") == ["ServiceNotFound"] and cluster.api.events("wild") == ["HostNotClaimed"]
-    assert cluster.api.status("ingresses", "shop", "site") == {"loadBalancer": {"ingress": [{"hostname": "piko.example.com"}]}}
+    record = {"port": 443, "protocol": "TCP", "error": "piko/Holds.ingress.www.shop.test"}
+    assert cluster.api.status("ingresses", "shop", "site") == {"loadBalancer": {"ingress": [{"hostname": "piko.example.com", "ports": [record]}]}}
     assert cluster.api.status("ingresses", "shop", "denied") == {}
 
 

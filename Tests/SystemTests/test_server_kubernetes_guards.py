@@ -58,3 +58,80 @@ def test_an_ingress_with_a_host_has_a_second_name_only_on_request(cluster):
     assert cluster.ask("site--shop") == 502
     cluster.api.put("ingresses", "shop", "site", annotations={"piko/endpoint": "site--shop"}, spec=spec)
     cluster.wait("site--shop", "web")
+
+
+def wait_for_record(cluster, name, record):
+    def status():
+        return json.dumps(cluster.api.status("ingresses", "shop", name))
+    wait_until(lambda: record in status(), 15 * SLOW, status)
+
+
+def test_an_unknown_annotation_stops_only_an_ingress_that_is_new(cluster):
+    api, spec = cluster.api, ingress("", ("/", "web", cluster.put("web", labels={})))
+    note = {"example.com/note": "x"}
+    api.put("ingresses", "shop", "new", annotations=note, spec=spec)
+    api.put("ingresses", "shop", "plain", spec=spec)
+    api.put("ingresses", "shop", "upgraded", annotations=note, spec=spec, status={"loadBalancer": {"ingress": [{"hostname": "piko.test"}]}})
+    first = cluster.controller("--ingress.address", "piko.test")
+    wait_for_record(cluster, "new", "piko/Unsupported.note")
+    wait_for_record(cluster, "plain", "piko/Holds.plain--shop")
+    wait_for_record(cluster, "upgraded", "piko/Holds.upgraded--shop")
+    api.put("ingresses", "shop", "plain", annotations=note, spec=spec)
+    wanted = [["Unsupported"], ["AnnotationUnknown"], ["AnnotationUnknown"]]
+    wait_until(lambda: [api.events(name) for name in ("new", "plain", "upgraded")] == wanted, 15 * SLOW, first.tail)
+
+    # The statuses alone tell the next controller what was served, even if its address differs.
+    first.stop()
+    cluster.wait("plain--shop", 502)
+    cluster.controller("--ingress.address", "moved.test")
+    for name, answer in ("plain", "web"), ("upgraded", "web"), ("new", 503):
+        cluster.wait(f"{name}--shop", answer)
+
+    api.put("ingresses", "shop", "plain", annotations=note | {"example.com/sso-login": "on"}, spec=spec)
+    cluster.wait("plain--shop", 503)
+    api.delete("ingresses", "shop", "upgraded")
+    api.put("ingresses", "shop", "upgraded", annotations=note, spec=spec)
+    cluster.wait("upgraded--shop", 503)
+
+
+def test_a_list_of_exceptions_hides_no_later_guard(cluster):
+    api, spec = cluster.api, ingress("", ("/", "web", cluster.put("web", labels={})))
+    annotations = {"example.com/note": "x", "piko/ignore-unsupported": "example.com/note"}
+    allow_list = "haproxy.router.openshift.io/ip_allowlist"
+    api.put("ingresses", "shop", "site", annotations=annotations | {allow_list: "0.0.0.0/0 ::/0"}, spec=spec)
+    controller = cluster.controller()
+    cluster.wait("site--shop", "web")
+    annotations[allow_list] = "0.0.0.0/0 !127.0.0.0/8"
+    api.put("ingresses", "shop", "site", annotations=annotations, spec=spec)
+    cluster.wait("site--shop", 503)
+    advised = controller.wait_log("an object is not fully exposed", reason="Unsupported")["err"].split('"')[-2]
+    assert advised == f"example.com/note,{allow_list}"
+    api.put("ingresses", "shop", "site", annotations=annotations | {"piko/ignore-unsupported": advised}, spec=spec)
+    cluster.wait("site--shop", "web")
+
+
+def test_only_a_guard_on_a_service_closes_it_and_the_paths_to_it(cluster):
+    notes = {"networking.gke.io/target-pool": "a1b2c3"}
+    ranges = {"service.beta.kubernetes.io/load-balancer-source-ranges": "203.0.113.0/24"}
+    site, admin = cluster.put("site", labels={}, annotations=notes | ranges), cluster.put("admin", annotations=notes)
+    cluster.api.put("ingresses", "shop", "front", spec=ingress("", ("/", "site", site), ("/admin", "admin", admin)))
+    controller = cluster.controller()
+    cluster.wait("admin--shop", "admin")
+    cluster.wait("front--shop", "admin", "/admin")
+
+    cluster.put("admin", port=admin, annotations=notes | {"konghq.com/plugins": "key-auth"})
+    cluster.wait("admin--shop", 502)
+    cluster.wait("front--shop", 503, "/admin")
+    assert [cluster.ask("front--shop", path) for path in ("/", "/ADMIN", "/Admin/users")] == ["site", 503, 503]
+    wait_until(lambda: cluster.api.events("front") == ["Unsupported"], 15 * SLOW, controller.tail)
+
+
+def test_client_certificates_on_one_path_close_the_whole_host(cluster):
+    token, port = claiming_node(cluster, "*.test"), cluster.put("web", labels={})
+    cluster.api.put("ingresses", "shop", "site", spec=ingress("shop.test", ("/", "web", port)))
+    cluster.controller("--connect.token", token)
+    cluster.wait("shop.test", "web")
+    cluster.api.put("ingresses", "shop", "api", annotations={NGINX + "auth-tls-secret": "ca"}, spec=ingress("shop.test", ("/api", "web", port)))
+    cluster.wait("shop.test", 503)
+    cluster.api.delete("ingresses", "shop", "api")
+    cluster.wait("shop.test", "web")

@@ -2,6 +2,7 @@
 
 internal import PikoJSON
 internal import PikoTelemetry
+internal import PikoText
 
 /// What the controller knows of an Ingress.
 struct IngressObject: ClusterObject {
@@ -49,13 +50,15 @@ struct IngressObject: ClusterObject {
     var status: ObjectStatus
     /// The endpoints that its status records.
     var heldEndpoints: Set<String>
+    /// Whether its status says that a Piko controller refuses it. Those of other classes may have the same address.
+    private let hasRefusalRecord: Bool
 
     /// How many of its rules apply to any host.
     var hostlessCount: Int { paths.count(where: \.host.isEmpty) + (defaultBackend == nil ? 0 : 1) }
     /// Whether those rules also form an endpoint. Beside hosts it is a second way in, which their rules at the server don't guard.
     var hasOwnEndpoint: Bool { hostlessCount > 0 && (hosts.isEmpty || endpointAnnotation != nil) }
     /// Whether it asks for something that the controller can't do. It then only holds its paths.
-    var isUnsupported: Bool { !foreign.unsupported.isEmpty }
+    var isUnsupported: Bool { foreign.isRefused }
 
     init(_ metadata: Metadata, _ object: JSONValue, className: String) {
         self.metadata = metadata
@@ -63,7 +66,7 @@ struct IngressObject: ClusterObject {
         self.className = spec["ingressClassName"]?.string ?? object.mark("annotations", "kubernetes.io/ingress.class")
         isOurs = self.className == className
         ignored = IgnoredFields.ofIngress(object, className: className)
-        foreign = ForeignRequests(object, className: className)
+        foreign = ForeignRequests(object, as: .ingress, className: className)
         let entries = object["status"]?["loadBalancer"]?.items("ingress") ?? []
         let addresses = entries.compactMap { ($0["hostname"] ?? $0["ip"])?.string }
         let notes = entries.flatMap { $0.items("ports") }.compactMap { $0["error"]?.string }
@@ -72,6 +75,7 @@ struct IngressObject: ClusterObject {
         }
         heldEndpoints = noted(ObjectStatus.heldPrefix(className))
         let unsupported = noted(ObjectStatus.unsupportedPrefix(className))
+        hasRefusalRecord = notes.contains { $0.contains(ObjectStatus.unsupportedPrefix("")) }
         status = addresses.isEmpty ? .empty : .address(addresses.joined(separator: ","), held: heldEndpoints, unsupported: unsupported)
         endpointAnnotation = object.mark("annotations", "\(className)/endpoint")
         defaultBackend = spec["defaultBackend"].map { Backend($0) }
@@ -86,6 +90,15 @@ struct IngressObject: ClusterObject {
             }
         }
         serviceNames = Set((paths.map(\.backend.service) + [defaultBackend?.service]).compactMap { $0 })
+    }
+
+    /// The Ingress with what its status says about who serves it.
+    func judgedByStatus(ownAddress: String) -> IngressObject {
+        var copy = self
+        let isOurStatus = status.isFromController(at: ownAddress)
+        copy.isServedElsewhere = status != .empty && !isOurStatus
+        copy.foreign.isPublished = isOurStatus && !hasRefusalRecord
+        return copy
     }
 
     /// The Ingress with what its IngressClass says. `classes` are by name.

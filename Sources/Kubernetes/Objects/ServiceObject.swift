@@ -26,8 +26,10 @@ struct ServiceObject: ClusterObject {
     /// Whether each visitor must keep one pod.
     var isSticky: Bool
     var ignored: [Complaint]
-    /// They count only for the Service's own endpoint. An Ingress is another way in.
+    /// For the Service's own endpoint.
     var foreign: ForeignRequests
+    /// For the Ingresses that lead to it.
+    var foreignAsBackend: ForeignRequests
     /// Only those for TCP.
     var ports: [Port]
     /// Nil for a headless or an ExternalName Service.
@@ -49,7 +51,8 @@ struct ServiceObject: ClusterObject {
         let balance = object.mark("annotations", "\(className)/balance")
         balanceAnnotation = balance
         ignored = IgnoredFields.ofService(object, className: className)
-        foreign = ForeignRequests(object, className: className)
+        foreign = ForeignRequests(object, as: .labelledService, className: className)
+        foreignAsBackend = ForeignRequests(object, as: .backend(service: metadata.key.name), className: className)
         let spec = object["spec"] ?? .null
         needsClusterIP = balance == "cluster-ip" || spec["internalTrafficPolicy"]?.string == "Local"
         isSticky = spec["sessionAffinity"]?.string == "ClientIP"

@@ -16,7 +16,7 @@ struct Complaint: Error, Hashable {
         self.isNotice = isNotice
         isWarning = !isNotice
         self.reason = reason
-        self.message = String(VisibleText.escaping(message).unicodeScalars.prefix(900))
+        self.message = String(VisibleText.escaping(message).unicodeScalars.prefix(Self.lengthMax))
     }
 
     /// The object is served, but not as its author expects.
@@ -26,6 +26,7 @@ struct Complaint: Error, Hashable {
         return complaint
     }
 
+    static let lengthMax = 900
     static let namesMax = 8
 
     /// Names for a message. The list is short enough to leave room for advice.
@@ -50,7 +51,7 @@ struct Cluster: Equatable {
         self.slices = Dictionary(grouping: slices) { ObjectKey(kind: .service, namespace: $0.metadata.key.namespace, name: $0.serviceName) }
     }
 
-    /// Only what the plan depends on. Most changes in a cluster, including the controller's own writes, leave it equal.
+    /// Only what the plan depends on. Most changes in a cluster leave it equal.
     var planned: Cluster {
         var ingresses = ingresses.values.filter(\.isOurs)
         let backends = Set(

@@ -9,7 +9,7 @@ internal import PikoWire
 /// The routes of one endpoint.
 struct IngressRoutes: Equatable, RequestRouter {
     /// A rule of a lower rank wins, whatever its path.
-    enum Rank: Comparable { case host, anyHost, defaultBackend }
+    enum Rank: Comparable { case closedHost, host, anyHost, defaultBackend }
 
     /// What may follow a rule's path in a request. Among paths of one length, the first kind wins.
     enum Reach: Comparable { case exact, segments, anyText }
@@ -22,6 +22,7 @@ struct IngressRoutes: Equatable, RequestRouter {
         var addresses: [ServiceAddress] = []
         var isSticky = false
         /// Whether it only keeps requests from the backend of a shorter path. A served rule for the same path replaces it.
+        /// A hold ignores case, as ingress-nginx's patterns and many applications do. In a finished table, its path is in lower case.
         var isHold = false
     }
 
@@ -68,9 +69,17 @@ struct IngressRoutes: Equatable, RequestRouter {
 
         var routes: IngressRoutes {
             var taken = Set(owners.keys)
-            let all = rules + holds.filter { taken.insert(Self.match(of: $0)).inserted }
-            let sorted = all.sorted { ($0.rank, -$0.path.count, $0.reach) < ($1.rank, -$1.path.count, $1.reach) }
+            var all = rules
+            for var hold in holds where taken.insert(Self.match(of: hold)).inserted {
+                hold.path = ASCII.lowercased(hold.path)
+                all.append(hold)
+            }
+            let sorted = all.sorted { Self.order(of: $0) < Self.order(of: $1) }
             return IngressRoutes(host: host.map { Array($0.utf8) }, rules: sorted)
+        }
+
+        private static func order(of rule: Rule) -> (Rank, Int, Reach, Int) {
+            (rule.rank, -rule.path.count, rule.reach, rule.isHold ? 1 : 0)
         }
 
         private static func match(of rule: Rule) -> Match { Match(rank: rule.rank, path: rule.path, reach: rule.reach) }
@@ -125,9 +134,10 @@ struct IngressRoutes: Equatable, RequestRouter {
         guard match(path.span).map({ backends[$0] }) == backend else { return false }
         guard reading.isOpen else { return true }
         let below = path + [RequestPath.slash]
+        let belowInLowerCase = ASCII.lowercased(below)
         // The path may have an Exact rule, and what is below it another.
         return match(below.span).map { backends[$0] } == backend
-            && rules.allSatisfy { !$0.path.starts(with: below) || $0.addresses == backend }
+            && rules.allSatisfy { !$0.path.starts(with: $0.isHold ? belowInLowerCase : below) || $0.addresses == backend }
     }
 
     private func result(_ index: Int?) -> Result<Int, HTTPError> { index.map { .success($0) } ?? .failure(Self.notFound) }
@@ -141,7 +151,11 @@ struct IngressRoutes: Equatable, RequestRouter {
                 guard reach == .anyText || (reach == .segments && path[rule.count] == RequestPath.slash) else { continue }
             }
             var same = 0
-            while same < rule.count, rule[same] == path[same] { same += 1 }
+            if rules[index].isHold {
+                while same < rule.count, rule[same] == ASCII.lowercased(path[same]) { same += 1 }
+            } else {
+                while same < rule.count, rule[same] == path[same] { same += 1 }
+            }
             if same == rule.count { return index }
         }
         return rules.last?.rank == .defaultBackend ? rules.count - 1 : nil

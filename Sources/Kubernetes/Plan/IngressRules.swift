@@ -8,13 +8,18 @@ struct IngressRules {
     static let pathBytesMax = 1_024
 
     private(set) var complaints: [Complaint] = []
+    /// What the Services that are refused for their own annotations ask for.
+    private(set) var guardedBackends: [ForeignRequests] = []
+    private var guardedNames: Set<String> = []
     private var byHost: [String: [IngressRoutes.Rule]] = [:]
     private var backends: [IngressObject.Backend: Destinations] = [:]
     private let ingress: IngressObject
 
     init(_ ingress: IngressObject, in cluster: Cluster, allowsExternal: Bool) {
         self.ingress = ingress
-        if !ingress.isUnsupported { findBackends(in: cluster, allowsExternal: allowsExternal) }
+        findGuardedBackends(in: cluster)
+        findBackends(in: cluster, allowsExternal: allowsExternal)
+        if ingress.foreign.closesHosts { byHost[""] = [IngressRoutes.Rule(rank: .closedHost, isHold: true)] }
         for path in ingress.paths {
             guard let rule = rule(for: path) else {
                 let message = "path \"\(path.text.prefix(80))\" is ignored; use a plain path of up to \(Self.pathBytesMax) bytes"
@@ -32,9 +37,28 @@ struct IngressRules {
     /// The rules that apply to a host. Rules without a host, and the default backend, apply to each host of the same Ingress.
     func rules(for host: String?) -> [IngressRoutes.Rule] { (host.flatMap { byHost[$0] } ?? []) + (byHost[""] ?? []) }
 
+    /// Whether the paths to this backend are only held.
+    private func isRefused(_ backend: IngressObject.Backend) -> Bool {
+        ingress.isUnsupported || backend.service.map { guardedNames.contains($0) } == true
+    }
+
+    private mutating func findGuardedBackends(in cluster: Cluster) {
+        for name in ingress.serviceNames.sorted() {
+            let key = ObjectKey(kind: .service, namespace: ingress.metadata.key.namespace, name: name)
+            guard let foreign = cluster.services[key]?.foreignAsBackend else { continue }
+            if foreign.isRefused {
+                guardedNames.insert(name)
+                guardedBackends.append(foreign)
+            } else if !ingress.isUnsupported {
+                complaints += foreign.notices
+            }
+        }
+    }
+
     private mutating func findBackends(in cluster: Cluster, allowsExternal: Bool) {
         var seen: Set<IngressObject.Backend> = []
         for backend in ingress.paths.map(\.backend) + [ingress.defaultBackend].compactMap(\.self) where seen.insert(backend).inserted {
+            if isRefused(backend) { continue }
             do throws(Complaint) {
                 let found = try Self.destinations(of: backend, ingress.metadata.key.namespace, cluster, allowsExternal: allowsExternal)
                 backends[backend] = found
@@ -61,19 +85,20 @@ struct IngressRules {
     private mutating func rule(for path: IngressObject.Path) -> IngressRoutes.Rule? {
         let rank: IngressRoutes.Rank = path.host.isEmpty ? .anyHost : .host
         let text = !path.isExact && path.text.hasSuffix("/*") ? String(path.text.dropLast()) : path.text
-        guard let pattern = PathPattern(text, mayBeRegex: path.isImplementationSpecific || ingress.isUnsupported) else {
+        let isHeld = isRefused(path.backend)
+        guard let pattern = PathPattern(text, mayBeRegex: path.isImplementationSpecific || isHeld) else {
             // nginx reads such a path as the start of a text, so its login for "/admin" covers "/admin.php".
-            let holdsAnyText = ingress.isUnsupported && path.isImplementationSpecific && !text.isEmpty && !text.hasSuffix("/")
+            let holdsAnyText = isHeld && path.isImplementationSpecific && !text.isEmpty && !text.hasSuffix("/")
             let reach: IngressRoutes.Reach = path.isExact ? .exact : holdsAnyText ? .anyText : .segments
             guard let bytes = Self.bytes(of: text, reach: reach) else { return nil }
             return leading(IngressRoutes.Rule(rank: rank, path: bytes, reach: reach), to: path.backend)
         }
         // A served "/" replaces the hold of "/(.*)". It must not replace that of a narrower pattern, if this Ingress may ask for a login.
         let isNarrower = pattern.isSelective || pattern.prefix != "/"
-        let givesWay = pattern.prefix.hasSuffix("/") && !(isNarrower && ingress.isUnsupported)
+        let givesWay = pattern.prefix.hasSuffix("/") && !(isNarrower && isHeld)
         let reach: IngressRoutes.Reach = pattern.endsAtSegment || givesWay ? .segments : .anyText
         guard let bytes = Self.bytes(of: pattern.prefix, reach: reach) else {
-            return ingress.isUnsupported ? Self.hold(nearest: pattern.prefix, rank: rank) : nil
+            return isHeld ? Self.hold(nearest: pattern.prefix, rank: rank) : nil
         }
         let outcome = "paths that start with \"\(pattern.prefix.prefix(80))\" answer 503 unless they have a rule of their own"
         complaints.append(Complaint("InvalidPath", "\"\(path.text.prefix(80))\" is a pattern, so \(outcome); use a plain path"))
@@ -96,7 +121,7 @@ struct IngressRules {
 
     private func leading(_ rule: IngressRoutes.Rule, to backend: IngressObject.Backend) -> IngressRoutes.Rule {
         var rule = rule
-        rule.isHold = ingress.isUnsupported
+        rule.isHold = isRefused(backend)
         // Without a backend, the rule stays and answers 503. Otherwise its requests would reach the backend of a shorter path.
         guard let found = backends[backend] else { return rule }
         rule.addresses = found.addresses

@@ -209,13 +209,14 @@ struct Planner {
                 outcome.complaints.append(error)
             }
         }
+        outcome.complaints = rules.guardedBackends.compactMap { refusal($0, endpoints: outcome.endpoints) } + outcome.complaints
         if let refusal = refusal(ingress.foreign, endpoints: outcome.endpoints) {
             outcome.complaints.insert(refusal, at: 0)
             outcome.unsupported = ingress.foreign.statusNames
         } else {
             outcome.complaints += ingress.foreign.notices
         }
-        if config.hasSeveralNamespaces { outcome.held = Set(outcome.endpoints) }
+        outcome.held = Set(outcome.endpoints)
         plan.outcomes[key] = outcome
     }
 

@@ -29,6 +29,12 @@ enum ObjectStatus: Equatable {
     /// Whether an Ingress's status has records that only this controller writes.
     var hasRecords: Bool { !held.isEmpty || !unsupported.isEmpty }
 
+    /// Whether this controller wrote an Ingress's status. Its records prove that even after its address has changed.
+    func isFromController(at ownAddress: String) -> Bool {
+        guard case .address(let address, _, _) = self else { return false }
+        return address == ownAddress || hasRecords
+    }
+
     /// Starts the record of a held endpoint. The record is a port's `error`, because an Ingress's status has no other field for text.
     static func heldPrefix(_ className: String) -> String { "\(className)/Holds." }
     static func unsupportedPrefix(_ className: String) -> String { "\(className)/Unsupported." }

@@ -122,7 +122,7 @@ struct Reporter {
         let known = status(of: object.key.kind, outcome, states, complaint: failures.first?.complaint)
         // What an Ingress holds does not depend on a tunnel. An outdated record would let it take a host back.
         let hasOtherRecords = observed.held != outcome.held || observed.unsupported != outcome.unsupported
-        let isOutdated = object.key.kind == .ingress && observed != .empty && hasOtherRecords
+        let isOutdated = observed.isFromController(at: ingressAddress) && hasOtherRecords
         guard let wanted = known ?? (isOutdated ? address(for: outcome) : nil) else { return writes }
         if case .address = wanted { record.address = wanted }
         if !Self.isSame(wanted, observed), isDue(wanted, record, now: now) {

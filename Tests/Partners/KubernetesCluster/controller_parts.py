@@ -141,7 +141,7 @@ def ingress(cluster):
 
     def address(name):
         return cluster.get("shop", f"ingresses/{name}")["status"]["loadBalancer"].get("ingress")
-    wait_until(lambda: address("site") == [{"hostname": "piko-upstream.gateway"}], 30, "the Ingress has its address")
+    wait_until(lambda: [entry["hostname"] for entry in address("site") or []] == ["piko-upstream.gateway"], 30, "the Ingress has its address")
     wait_until(lambda: events(cluster, "denied"), 30, "the refused host has an Event")
     expect(address("denied") is None and "ServiceNotFound" in events(cluster, "site"), "a refused host and a missing Service get Events")
     cluster.call("PATCH", "/apis/networking.k8s.io/v1/namespaces/shop/ingresses/site", {"spec": {"ingressClassName": "other"}})

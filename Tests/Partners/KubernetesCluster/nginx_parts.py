@@ -35,12 +35,12 @@ def logins(cluster):
     wait_until(lambda: all("piko/Unsupported.auth-url" in status(name) for name in ("portal-admin", "portal-api", "staff")), 60,
                "each status names the annotation")
     wait_until(lambda: all(client.get("portal.shop.test")[0] == 200 for _ in range(10)), 60, "/ is served")
-    guarded = [("portal.shop.test", path) for path in ("/admin", "/admin/users", "/%61dmin", "/api", "/api/v1")] + [("staff.shop.test", "/")]
+    guarded = [("portal.shop.test", path) for path in ("/admin", "/admin/users", "/%61dmin", "/ADMIN", "/api", "/api/v1")] + [("staff.shop.test", "/")]
     statuses = {client.get(host, path)[0] for host, path in guarded * 4}
     expect(statuses == {503}, "an Ingress with a login admits no stranger, also below a served /", str(statuses))
     wait_until(lambda: events(cluster, "staff") == ["Unsupported"], 30, "it has one Event")
     expect("piko rules add ingress.staff.shop.test --allow-domain" in run("kubectl -n shop describe ingress staff"), "its Event has the command")
-    run("kubectl -n shop annotate ingress staff piko/ignore-unsupported=true")
+    run(f"kubectl -n shop annotate ingress staff piko/ignore-unsupported={NGINX}auth-url")
     wait_until(lambda: client.get("staff.shop.test")[0] == 200 and "Unsupported" not in status("staff"), 30, "the annotation serves it")
     ok("piko/ignore-unsupported serves it, and clears its status")
 
