@@ -26,7 +26,7 @@ ACCEPTANCES = {
     "length": b"HTTP/1.1 202 Accepted\r\nContent-Length: 2\r\n\r\nok",
     "chunks": b"HTTP/1.1 202 Accepted\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk(b"ok") + chunk(b""),
     "long": b"HTTP/1.1 200 OK\r\nContent-Length: 50000\r\n\r\n" + bytes(50_000),
-    "redirect": b"HTTP/1.1 303 See Other\r\nLocation: /job\r\nContent-Length: 0\r\n\r\n",
+    "redirect": b"HTTP/1.1 307 Temporary Redirect\r\nLocation: /job\r\nContent-Length: 0\r\n\r\n",
     "closing": b"HTTP/1.1 202 Accepted\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
     "closed": b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n",
     "refusal": b"HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n",
@@ -107,6 +107,10 @@ def begin(client, host, name, *fields):
     client.send("\r\n".join([f"POST /{name} HTTP/1.1", f"Host: {host}", *fields, "", ""]))
 
 
+def read_all_but_the_last_byte(client):
+    assert client.read_until(b"\r\n\r\no").startswith(b"HTTP/1.1 202")
+
+
 # MARK: The close is not announced
 
 
@@ -116,8 +120,8 @@ def test_a_failed_export_is_cut_and_an_accepted_upload_is_stored_at_every_node(n
         with pytest.raises((EOFError, OSError)):
             request(node.proxy, "POST", "/export", body=b"year=2026", host=host, timeout=DEADLINE)
     for node in nodes:
-        for name in ("empty", "length", "chunks", "long", "redirect", "closing"):
-            assert request(node.proxy, "POST", f"/{name}", body=UPLOAD, host=host, timeout=DEADLINE).status < 400
+        for name in ("empty", "length", "chunks", "long", "closing"):
+            assert request(node.proxy, "POST", f"/{name}", body=UPLOAD, host=host, timeout=DEADLINE).status < 300
             assert application.stored.get(timeout=DEADLINE) == hashlib.sha256(UPLOAD).digest(), name
 
 
@@ -237,11 +241,11 @@ def test_an_early_acceptance_waits_for_the_upload(proxy, application, host, fram
         begin(client, host, "length", *fields, *["Expect: 100-continue"] * (framing == "expect"))
         if framing == "expect":
             assert client.read_until(b"\r\n\r\n").startswith(b"HTTP/1.1 100")
-        application.answered.get(timeout=DEADLINE)
+        read_all_but_the_last_byte(client)
         client.send(body[:-100])
         assert client.silent(0.2)
         client.send(body[-100:])
-        assert client.read_response("POST").body == b"ok"
+        assert client.read_exactly(1) == b"k"
         assert application.stored.get(timeout=DEADLINE) == hashlib.sha256(UPLOAD).digest()
         if framing != "expect":
             assert client.request("POST", "/empty", body=b"next", host=host).status == 204
@@ -260,7 +264,7 @@ def test_an_early_acceptance_waits_for_an_http2_upload(proxy, application, host)
 
 
 def test_other_early_answers_do_not_wait(proxy, host):
-    for name, fields in (("closed", []), ("refusal", []), ("empty", ["Expect: 100-continue", "X-Ignore-Expect: 1"])):
+    for name, fields in (("closed", []), ("redirect", []), ("refusal", []), ("empty", ["Expect: 100-continue", "X-Ignore-Expect: 1"])):
         waits = []
         while not waits or min(waits) >= 4:
             assert len(waits) < 3, name
@@ -276,17 +280,42 @@ def test_an_early_acceptance_waits_only_while_the_upload_moves(proxy, host):
     with Connection(proxy, DEADLINE) as slow, Connection(proxy, DEADLINE) as stalled, Connection(proxy, DEADLINE) as leaving:
         for client in (slow, stalled, leaving):
             begin(client, host, "length", "Content-Length: 1000")
+            read_all_but_the_last_byte(client)
         sent = 0
         while stalled.silent(0.5):
             slow.send(b"x")
             leaving.send(b"x")
             sent += 1
             assert sent < 2 * DEADLINE
-        assert stalled.read_response("POST").body == b"ok"
+        assert stalled.read_exactly(1) == b"k"
+        slow.send(b"x")
         assert slow.silent(0.6)
         leaving.socket.shutdown(socket.SHUT_WR)
-        slow.send(bytes(1000 - sent))
-        assert slow.read_response("POST").body == b"ok"
+        assert leaving.read_exactly(1) == b"k"
+        slow.send(bytes(999 - sent))
+        assert slow.read_exactly(1) == b"k"
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+def test_a_service_can_tell_a_streaming_client_to_stop(proxy, host):
+    with Connection(proxy, DEADLINE) as client:
+        begin(client, host, "chunks", "Transfer-Encoding: chunked")
+        client.read_until(b"\r\nok\r\n0\r\n\r")
+        client.send(chunk(b""))
+        assert client.read_exactly(1) == b"\n"
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("transport", ["direct"])
+def test_an_answer_ends_an_endless_upload_after_half_a_minute(proxy, host):
+    with Connection(proxy, DEADLINE) as client:
+        begin(client, host, "length", "Transfer-Encoding: chunked")
+        read_all_but_the_last_byte(client)
+        began = time.monotonic()
+        while client.silent(0.5):
+            client.send(chunk(b"line"))
+            assert time.monotonic() - began < 30 + DEADLINE
+        assert time.monotonic() - began > 25 and client.read_exactly(1) == b"k"
 
 
 @pytest.mark.parametrize("kind", ["http", "tcp"])
