@@ -57,7 +57,8 @@ def check_loops(device, ask):
     answer = ask("GET")
     assert answer.status == 502 and "--host-header rewrite" in answer.get("x-piko-hint")
     assert ask("POST").status == 302
-    for lines in f"Location: {own}/a?b\r\nSet-Cookie: a=b", f"Location: {own}/a", "Location: /a?b":
+    may_change = [f"Location: {own}/a?b\r\n{field}" for field in ("Set-Cookie: a=b", "Retry-After: 1")]
+    for lines in *may_change, f"Location: {own}/a", "Location: /a?b":
         device.lines = f"{lines}\r\n".encode()
         assert ask("GET").status == 302
     device.status, device.lines = OK, f"Location: {own}/a?b\r\n".encode()

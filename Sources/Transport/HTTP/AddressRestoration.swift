@@ -18,8 +18,7 @@ enum AddressRestoration {
 
     /// Answers 502 in place of a redirect that would lead the visitor back to the same URL forever. Returns whether it did.
     static func refusesLoop(_ response: Head, _ bytes: Span<UInt8>, for client: HTTPConnection) -> Bool {
-        // A cookie can make the next request's answer differ.
-        guard [301, 302, 303, 307, 308].contains(response.status), !response.contains(.setCookie) else { return false }
+        guard [301, 302, 303, 307, 308].contains(response.status), !mayChange(response, bytes) else { return false }
         guard client.head.method == .get, let location = response.firstValue(of: .location) else { return false }
         guard let restoration = hostRestoration(response, bytes, for: client) else { return false }
         let target = client.withHeadBytes { client.context.settings.servicePath.target(of: client.head, $0) }
@@ -29,6 +28,12 @@ enum AddressRestoration {
         let error = HTTPError(status: 502, reason: "the service redirects in a loop", cause: .serviceError, hint: hint)
         client.respondError(error, by: .service)
         return true
+    }
+
+    /// Whether the response says that the same request may get another answer next time: with a cookie, or later.
+    private static func mayChange(_ response: Head, _ bytes: Span<UInt8>) -> Bool {
+        for field in response.fields where equalsIgnoringCase(bytes, field.name, "retry-after") { return true }
+        return response.contains(.setCookie)
     }
 
     private static func hostRestoration(_ response: Head, _ bytes: Span<UInt8>, for client: HTTPConnection) -> HostRestoration? {

@@ -90,7 +90,8 @@ def loop_hint(request: Head, response: Head, location: str, asked_host: str) -> 
     """The remedy if restoring `location` has made the response lead back to its own request. It follows HostRestoration.swift."""
     method, target, _ = request.line.split(" ")
     restored = response.get("Location")
-    if method != "GET" or response.status not in REDIRECTS or response.get("Set-Cookie") or restored == location:
+    may_change = response.get("Set-Cookie") or response.get("Retry-After")
+    if method != "GET" or response.status not in REDIRECTS or may_change or restored == location:
         return None
     rest = restored.partition("#")[0][len(f"//{request.get('Host')}"):]
     if (rest if rest.startswith("/") else f"/{rest}") != target:
