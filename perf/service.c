@@ -141,7 +141,7 @@ static bool answer_request(struct connection *connection, char *head) {
 
 // Drops the input up to the end of a chunked body, whose data must not look like that end. False: the end is still to come.
 static bool skip_chunks(struct connection *connection) {
-    static const char mark[] = "\r\n0\r\n\r\n";
+    static const char mark[] = "0\r\n\r\n";
     const uint32_t length = sizeof mark - 1;
     if (connection->input_count < length) return false;
     const char *found = memmem(connection->input, connection->input_count, mark, length);
