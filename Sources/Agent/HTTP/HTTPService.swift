@@ -383,7 +383,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture = service.watch?.requestBegan(on: self)
         capture?.visitor = visitor
         service.metrics.requestStarted()
-        let tookDetour = head.contains(.connection) && withHeadBytes { Direct.names(head, $0, .connection, Direct.detourOption) }
+        let tookDetour = head.hasNamedOptions && withHeadBytes { Direct.names(head, $0, .connection, Direct.detourOption) }
         if tookDetour { owner.exchangeBeganAfterDetour() } else { owner.exchangeBegan() }
         // A server holds a long body back until the service is reached.
         comesFromOurs = head.contains(.xPikoExpect)
@@ -486,9 +486,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     private func begin(on upstream: HTTPUpstream) {
         guard let upstream = upstream as? ServiceUpstream else { return proceed(with: upstream) }
-        guard AdmissionMark.concerns(head) else { return proceed(with: upstream) }
-        let request = BodyMachine.Request(
-            isAdmitted: withHeadBytes { AdmissionMark.isStated(head, $0) }, isGetOrHead: head.method == .get || head.method == .head)
+        guard head.mayEndServiceConnection else { return proceed(with: upstream) }
+        let request = BodyMachine.Request(isAdmitted: head.hasAdmissionMark, isGetOrHead: head.method == .get || head.method == .head)
         switch service.reuse.decide(request) {
         case .probe: probe(over: upstream)
         case .proceed(let ending):

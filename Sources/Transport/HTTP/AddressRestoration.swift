@@ -16,6 +16,12 @@ enum AddressRestoration {
         return rewrite
     }
 
+    /// Whether the request is for exactly its route's path. Out of line, because it copies the settings.
+    @inline(never)
+    static func isPrefixBare(for client: HTTPConnection) -> Bool {
+        client.withHeadBytes { client.context.settings.servicePath.isBare(in: client.head, $0) }
+    }
+
     /// Answers 502 in place of a redirect that would lead the visitor back to the same URL forever. Returns whether it did.
     static func refusesLoop(_ response: Head, _ bytes: Span<UInt8>, for client: HTTPConnection) -> Bool {
         guard [301, 302, 303, 307, 308].contains(response.status), !mayChange(response, bytes) else { return false }

@@ -102,7 +102,7 @@ extension HTTPConnection {
         rewrite.isAdmitted = exchange.isAdmitted && (exchange.passage.isOurs || upstream.takesAdmissionMark)
         rewrite.framing = exchange.framing
         rewrite.targetPrefix = settings.targetPrefix
-        rewrite.isPrefixBare = head.contains(.xPikoPrefix) && withHeadBytes { settings.servicePath.isBare(in: head, $0) }
+        rewrite.isPrefixBare = head.contains(.xPikoPrefix) && AddressRestoration.isPrefixBare(for: self)
         rewrite.host = settings.hostHeader.isEmpty && head.hostRange?.isEmpty ?? true ? settings.missingHost : settings.hostHeader
         rewrite.countsAsPass = settings.countsForwards && !exchange.passage.isSibling && exchange.passage != .serviceAfterNode
         HeadWriter.writeRequest(head, input.span.extracting(0..<head.length), rewrite: rewrite, into: &context.scratch)
@@ -628,7 +628,7 @@ extension HTTPConnection {
         if let deadline = exchange.callDeadline { return awaitCall(deadline) }
         lastProgress = context.loop.now
         takenThen = nil
-        setTimer(after: context.settings.progressStep)
+        setTimer(after: progressStep)
     }
 
     /// Until the response's head is due, or a body that still comes is to be judged, which is sooner.
@@ -642,6 +642,11 @@ extension HTTPConnection {
         case (let only?, nil), (nil, let only?): setTimer(at: only)
         case (nil, nil): break
         }
+    }
+
+    private var progressStep: Duration {
+        let (read, write) = (context.settings.readTimeout, context.settings.writeTimeout)
+        return read == .zero || write == .zero ? max(read, write) : min(read, write)
     }
 
     /// The deadline of a request with gRPC's content type; nil if it is no real call and keeps the usual limits. A sibling or node
@@ -691,7 +696,7 @@ extension HTTPConnection {
             return respondError(settings.timeoutError)
         }
         if clientTakes(), !stalled, !isSlow {
-            setTimer(after: settings.progressStep)
+            setTimer(after: progressStep)
             return
         }
         cut(at: .gateway, for: .clientTimeout)

@@ -73,11 +73,6 @@ public struct HTTPSettings: Sendable {
 
     public init() {}
 
-    /// How often the progress of the bodies is checked.
-    var progressStep: Duration {
-        readTimeout == .zero || writeTimeout == .zero ? max(readTimeout, writeTimeout) : min(readTimeout, writeTimeout)
-    }
-
     var servicePath: ServicePath { ServicePath(prefix: targetPrefix, endsInSlash: prefixEndsInSlash) }
 
     /// Whether the client's `Host` may replace something in the response.

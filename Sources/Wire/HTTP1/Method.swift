@@ -25,7 +25,7 @@ public enum Method: UInt8, Sendable, CaseIterable {
     }
 
     /// Whether sending the request twice means the same as sending it once (RFC 9110 section 9.2.2).
-    public var isIdempotent: Bool {
+    @inlinable public var isIdempotent: Bool {
         switch self {
         case .get, .head, .options, .trace, .put, .delete: true
         case .post, .connect, .patch, .other: false

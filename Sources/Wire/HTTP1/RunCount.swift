@@ -8,7 +8,7 @@ public enum RunCount {
 
     /// The count that another hop states.
     public static func stated(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Int {
-        guard head.contains(.connection) else { return 0 }
+        guard head.hasNamedOptions else { return 0 }
         if Direct.names(head, bytes, .connection, "piko-runs-2") { return 2 }
         return Direct.names(head, bytes, .connection, "piko-runs-1") ? 1 : 0
     }

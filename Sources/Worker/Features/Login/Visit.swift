@@ -77,15 +77,14 @@ final class Visit {
     /// Every request that leaves this worker passes here.
     @inline(__always)
     private static func edit(_ client: ProxyConnection, _ edits: FieldEdits?) {
-        if AdmissionMark.concerns(client.head) { ExchangeRules.mark(client, isAdmitted: isAdmitted(client)) }
+        if client.head.mayEndServiceConnection { ExchangeRules.mark(client, isAdmitted: isAdmitted(client)) }
         guard client.head.contains(.authorization) else { return ExchangeRules.edit(client, edits) }
         ExchangeRules.edit(client, TokenGuard.removingToken(of: client, besides: edits))
     }
 
     /// The worker that has the client decides on the `AdmissionMark`. Others pass it on.
     private static func isAdmitted(_ client: ProxyConnection) -> Bool {
-        guard client.request.origin.isOurs else { return client.request.visit?.isStranger != true }
-        return client.withHeadBytes { AdmissionMark.isStated(client.head, $0) }
+        client.request.origin.isOurs ? client.head.hasAdmissionMark : client.request.visit?.isStranger != true
     }
 
     /// The request's fields that rules set. A forward auth question has those of another endpoint's rules.
