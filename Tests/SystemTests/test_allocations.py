@@ -65,10 +65,10 @@ def test_kept_connection_allocates_nothing(new_node, real_agent, service, counti
         for _ in range(300):
             assert client.request(method, host=host, body=body).status == 200
         counts = []
-        for _ in range(10):
+        while 0 not in counts and len(counts) < 60:
             before = read(worker)
-            for _ in range(100):
+            for _ in range(50):
                 assert client.request(method, host=host, body=body).status == 200
             counts.append(read(worker) - before)
         # Timers allocate too, the more often the slower the machine is. What requests allocate shows in every batch.
-        assert min(counts) < 2, f"allocations per 100 requests: {counts}"
+        assert 0 in counts, f"allocations per 50 requests: {counts}"

@@ -2,6 +2,7 @@
 
 import contextlib
 import threading
+import time
 from collections import Counter
 from types import SimpleNamespace
 
@@ -54,8 +55,11 @@ class Visitor(Load):
             return client.connection.request(host=self.host)
 
     def wait_shares(self, expected):
-        """Within ten seconds, the latest answers must come from the replicas in these proportions."""
-        begin = len(self.names)
+        """Within ten seconds, the latest answers must come from the replicas in these proportions.
+
+        A busy machine may need longer for the samples themselves.
+        """
+        begin, deadline = len(self.names), time.monotonic() + 10 * SLOW
 
         def shares():
             return {name: count / SAMPLE for name, count in Counter(self.names[begin:][-SAMPLE:]).items()}
@@ -65,9 +69,10 @@ class Visitor(Load):
             if len(self.names) < begin + SAMPLE:
                 return False
             found = shares()
+            assert time.monotonic() < deadline or len(self.names) < begin + 5 * SAMPLE, f"expected {expected}, not {found}"
             return found.keys() == expected.keys() and all(abs(found[name] - expected[name]) <= TOLERANCE for name in found)
 
-        wait_until(are_expected, 10 * SLOW, lambda: f"the shares {expected}, not {shares()}", every=0.05)
+        wait_until(are_expected, 120 * SLOW, lambda: f"the shares {expected}, not {shares()}", every=0.05)
 
     def stop(self):
         super().stop()

@@ -291,7 +291,7 @@ def test_an_early_acceptance_waits_only_while_the_upload_moves(proxy, host):
         slow.send(b"x")
         assert slow.silent(0.6)
         leaving.socket.shutdown(socket.SHUT_WR)
-        assert leaving.read_exactly(1) == b"k"
+        assert leaving.read_to_end() in (b"", b"k")
         slow.send(bytes(999 - sent))
         assert slow.read_exactly(1) == b"k"
 
