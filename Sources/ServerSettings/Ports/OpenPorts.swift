@@ -16,13 +16,14 @@ extension ServerConfig {
 
     /// The ports that are open to the network, apart from gossip, which has a key instead of tokens.
     public var openPorts: [OpenPort] {
-        let hasTenants = upstream.hasFileTenants
-        return PortSettings.table(self).compactMap { port in
-            let isProtected =
-                port.auth.isEnabled || !port.tls.clientAuthorities.isEmpty || !port.entrance.allow.isEmpty
-                || hasTenants && port.kind.carriesTraffic || fleet.isEnabled && port.kind == .upstream
-            return isProtected || port.address.isLoopback ? nil : OpenPort(kind: port.kind, address: port.address, risk: port.risk)
+        PortSettings.table(self).compactMap { port in
+            isProtected(port) || port.address.isLoopback ? nil : OpenPort(kind: port.kind, address: port.address, risk: port.risk)
         }
+    }
+
+    func isProtected(_ port: PortSettings) -> Bool {
+        port.auth.isEnabled || !port.tls.clientAuthorities.isEmpty || !port.entrance.allow.isEmpty
+            || upstream.hasFileTenants && port.kind.carriesTraffic || fleet.isEnabled && port.kind == .upstream
     }
 }
 

@@ -5,11 +5,21 @@ import PikoConfig
 
 /// What a configuration keeps from public addresses.
 package enum PrivatePorts {
-    /// Whether gossip from public addresses is ignored. Without a key, anyone who is heard can join and receive requests.
-    package static func includeGossip(_ config: ServerConfig) -> Bool {
+    /// The public addresses whose gossip a node hears.
+    package enum PublicPeers {
+        case nobody
+        /// Those of `cluster.join`, and those of members.
+        case known
+        case anyone
+    }
+
+    /// Without a key, anyone who is heard can join. Its agents then get requests without passing the guard of this node's upstream port.
+    package static func publicPeers(_ config: ServerConfig) -> PublicPeers {
         let gossip = config.cluster.gossip
-        let hasKey = !gossip.secretKeys.isEmpty || !gossip.secretKeyFiles.isEmpty
-        return !hasKey && config.cluster.join.isEmpty && !namesHost(gossip.bindAddress, gossip.advertiseAddress)
+        if !gossip.secretKeys.isEmpty || !gossip.secretKeyFiles.isEmpty { return .anyone }
+        if config.cluster.join.isEmpty, !namesHost(gossip.bindAddress, gossip.advertiseAddress) { return .nobody }
+        let guardsAgents = PortSettings.table(config).contains { $0.kind == .upstream && config.isProtected($0) }
+        return guardsAgents ? .known : .anyone
     }
 
     /// Whether the admin port refuses `/status` and `/api` to public addresses, except to members and admin keys.

@@ -43,7 +43,7 @@ final class Cluster {
     private let calls: NodeCalls
     private let records: RecordStore
     let digests = RecordDigests()
-    var publicGossip = PublicGossip()
+    private(set) var publicGossip = PublicGossip()
     private(set) lazy var callBack = CallBack(loop)
     /// What the node tells the others before it leaves, in this order.
     var farewells: [(_ done: @escaping () -> Void) -> Void] = []
@@ -219,7 +219,7 @@ final class Cluster {
             log.warn(
                 .gossip, "no cluster.gossip.secret_keys: anyone who reaches the gossip port can join this cluster and receive its requests"
             ) {
-                if PrivatePorts.includeGossip(config) { $0.field("except", "public addresses") }
+                if PrivatePorts.publicPeers(config) != .anyone { $0.field("except", "public addresses that cluster.join does not list") }
                 $0.field("gossip_addr", port.address.description)
                 $0.field("hint", "set cluster.gossip.secret_keys; for a single server, set cluster.gossip.bind_addr to 127.0.0.1:8003")
             }
@@ -403,6 +403,17 @@ final class Cluster {
 
     /// The core's state, for a rehearsal.
     var snapshot: [UInt8] { machine.snapshot(now: loop.now) }
+
+    fileprivate func hears(_ sender: SocketAddress) -> Bool {
+        if PublicGossip.hears(sender.ip, owner.setup.config, isKnown: isPeer) { return true }
+        publicGossip.ignore(sender, at: loop.now, log: log)
+        return false
+    }
+
+    private func isPeer(_ address: IPAddress) -> Bool {
+        configuredPeers.contains { book.address($0)?.ip == address }
+            || known.values.contains { $0.status != .left && book.address($0.address.text)?.ip == address }
+    }
 
     /// The nodes of `cluster.join` greet this one too, so their packets show a wrong key long before the join times out.
     fileprivate func receive(_ packet: [UInt8], from sender: GossipAddress) {
@@ -590,10 +601,7 @@ final class Cluster {
 private final class PortRelay: GossipPortOwner {
     weak var cluster: Cluster?
 
-    func hears(_ sender: SocketAddress) -> Bool {
-        guard let cluster else { return false }
-        return cluster.publicGossip.admits(sender, cluster.owner.setup.config, at: cluster.loop.now, log: cluster.log)
-    }
+    func hears(_ sender: SocketAddress) -> Bool { cluster?.hears(sender) ?? false }
     func packetArrived(_ bytes: [UInt8], from: GossipAddress) {
         if cluster?.callBack.take(bytes) == false { cluster?.receive(bytes, from: from) }
     }

@@ -100,8 +100,8 @@ private final class Rehearsal: WorkerLinkOwner {
         let log = Logger(settings: LogSettings(), clock: { SystemClock.unixNanoseconds }, sink: StandardErrorSink.shared)
         try checkRunningSettings(state, next: config, log: log)
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
-        if state.cluster != nil { try PublicGossip.checkMembers(members, config) }
         let loop = try NodeStart.makeLoop(config)
+        try PublicGossip.checkMembers(members, config, loop)
         SignalSource.ignorePipeSignal()
         let rehearsal = try Rehearsal(config)
         let program = HeldProgram(path: "piko-worker", adopting: OwnedDescriptor(TakeOverMode.rehearsalWorker))

@@ -25,6 +25,8 @@ class Machine(namespaces.Host):
         return subprocess.run(map(str, self.command(BIN / "piko", *words)), capture_output=True, text=True, timeout=DEADLINE, check=False)
 
     def start(self, *words, wrapper=()):
+        if not {"join", "restore"} & set(words):
+            self.state.mkdir(0o700, exist_ok=True)
         self.server = Program(self.command(*wrapper, BIN / "piko", "server", *words, *self.flags), name=self.address)
         self.server.wait_log("server ready", timeout=60)
         self.id = self.server.wait_log("this node in its cluster")["node-id"]
