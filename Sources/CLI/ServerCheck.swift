@@ -46,7 +46,7 @@ enum ServerCheck {
 
     private static func describe(_ invocation: Invocation, _ environment: [String: String]) throws(CommandFailure) -> String {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
-        let noteOnState = try checkStateFolder(config, invocation)
+        let noteOnState = try checkStateFolder(config, invocation, environment)
         let tenants = try readTenants(config, environment, expands: invocation.expandsEnvironment)
         let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners
         let overlaps = OwnerMap.mistakes(of: config, beside: owners.index.held)
@@ -90,9 +90,12 @@ enum ServerCheck {
 }
 
 extension ServerCheck {
-    /// A mistyped flag would leave out the node's stored settings and owners. A folder from the file, or the default one, only gets
-    /// a note, because it is missing before the first start.
-    private static func checkStateFolder(_ config: ServerConfig, _ invocation: Invocation) throws(CommandFailure) -> String? {
+    /// A mistyped flag would leave out the node's stored settings and owners. With a domain, a folder from the file or the default
+    /// one only gets a note, because the first start creates it.
+    private static func checkStateFolder(
+        _ config: ServerConfig, _ invocation: Invocation, _ environment: [String: String]
+    ) throws(CommandFailure) -> String? {
+        try ConfigurationFile.reporting { () throws(ConfigError) in try StateFolderAccess.requireFolder(of: config, environment) }
         let folder = config.server.stateFolder
         guard !folder.isEmpty, FileAccess.isMissing(folder) else { return nil }
         let finding = "\(VisibleText.escaping(folder)) does not exist"

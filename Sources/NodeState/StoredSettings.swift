@@ -28,8 +28,10 @@ package struct StoredSettings {
     package init(_ invocation: Invocation, environment: [String: String]) throws(ConfigError) {
         (self.invocation, self.environment) = (invocation, environment)
         file = try ServerConfig.file(invocation, FileContents.read)
-        // A full disk or a power cut leaves such a file, and the defaults would open every port.
-        if let file, file.bytes.allSatisfy({ " \t\r\n".utf8.contains($0) }) { throw Self.blank(file.name) }
+        // A full disk, a power cut or an editor leaves such a file, and the defaults would open every port.
+        if let file, file.isBlank {
+            throw ConfigError("\(file.name): has no settings; restore the file, or write {} to reset everything to its default")
+        }
         given = try SettingValues(invocation, file: file, environment: environment)
         let isNamed = !given["server.state_dir"].isEmpty
         // Someone who describes a server may not mean the node in the default folder. See `refuseIgnoredNode`.
@@ -43,10 +45,6 @@ package struct StoredSettings {
         if shared.texts.isEmpty, !node["cluster.join"].isEmpty, own["server.domain"].isEmpty, hasClusterKey {
             throw ConfigError("\(folder)/\(Self.sharedName): is missing or empty; move the folder away, and join the cluster again")
         }
-    }
-
-    package static func blank(_ path: String) -> ConfigError {
-        ConfigError("\(path): has no settings; restore the file, or write {} to reset everything to its default")
     }
 
     /// Set if the settings have no domain, although the server had one. Other commands than `check` lack the server's file and flags.

@@ -17,9 +17,11 @@ public enum Container {
         return System.processIdentifier == 1 || FileAccess.isMissing("/bin/sh")
     }
 
-    /// Whether the folder is known to end with the container.
+    /// Whether the folder is known to end with the container. It need not exist yet.
     public static func wouldLose(_ folder: String) -> Bool {
-        guard isInside, let path = ProgramEnvironment.realPath(folder) else { return false }
+        guard isInside else { return false }
+        let ancestors = sequence(first: folder[...]) { path in path.lastIndex(of: "/").map { path[..<$0] } }
+        guard let path = ancestors.lazy.compactMap({ ProgramEnvironment.realPath("\($0)/") }).first else { return false }
         guard let table = try? FileContents.read("/proc/self/mounts", bytesMax: 1 << 20) else { return false }
         return !isOnVolume(path, mounts: String(decoding: table, as: UTF8.self))
     }

@@ -29,7 +29,6 @@ enum SupervisorMain {
                 let setup = try GenerationSetup(reading: tenants.adding(to: config))
                 let log = makeLog(config)
                 OwnAddress.report(start.move, log)
-                DomainState.warnOfMissingVolume(config, log)
                 exit(report(log) { () throws(StartError) in try NodeStart.run(invocation, setup, tenants, move: start.move, log: log) })
             }
         } catch {

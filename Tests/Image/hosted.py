@@ -16,7 +16,6 @@ def start(machine, image):
     machine.type(f"docker tag {image} {NAMED}")
     machine.type(block("echo PIKO_DOMAIN"))
     machine.server.wait_line("server ready")
-    expect("no volume" not in machine.server.log, "a server with a domain starts on a new volume")
     expect(GREETING in machine.type(block(">agent.env")), "an invite, an agent beside the server, and an HTTPS answer for curl")
     login = machine.folder / "agent.env"
     signature = login.read_text().partition("~")[0].rpartition(".")[2]

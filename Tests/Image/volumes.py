@@ -10,7 +10,6 @@ from report import expect, step
 STATE = "/var/lib/piko"
 SERVER = ("server", "--domain", "piko.localhost", "--server.workers", "1", "--grace-period", "1s")
 CONFINED = ("--read-only", "--read-only-tmpfs=false", "--tmpfs", "/tmp", "--cap-drop", "all")
-WARNING = "the state folder is on no volume"
 
 
 def without_state_folder(engine, image):
@@ -73,10 +72,10 @@ def check_servers(machine, image, before):
             server.execute("piko", "users", "invite", "ada")
         with machine.running(image, options, *SERVER) as server:
             server.execute("piko", "server", "backup", "/tmp/backup")
-            expect('"ada"' in server.execute("piko", "users", "list") and not server.lines(WARNING), f"a server keeps its users with {name}")
+            expect('"ada"' in server.execute("piko", "users", "list"), f"a server keeps its users with {name}")
     for name, options in {"no volume": [], "Docker's tmpfs": [*CONFINED, *life.tmpfs(machine.engine, image, STATE)]}.items():
         with machine.running(image, options, *SERVER) as server:
-            expect(server.lines(WARNING), f"a server with {name} starts, and warns")
+            expect(server.lines("server ready"), f"a server below localhost starts with {name}")
 
 
 def check_agents(machine, image, before, login, trust):

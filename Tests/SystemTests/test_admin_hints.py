@@ -98,6 +98,6 @@ def test_check_refuses_a_mistyped_state_folder_but_not_a_first_start(tmp_path):
 
     file = tmp_path / "server.yaml"
     file.write_text(json.dumps({"server": {"state_dir": str(missing), "control_socket": str(tmp_path / "s")}}))
-    assert f"{missing} does not exist" in succeeds("server", "check", "--config.path", file)
+    assert f"{missing} does not exist" in succeeds("server", "check", "--config.path", file, "--domain", "piko.localhost")
     succeeds("server", "check", "--domain", "piko.localhost", environment={"XDG_STATE_HOME": str(missing)})
     assert not missing.exists()

@@ -28,6 +28,8 @@ enum SetupFile {
                 }
             lines.append("\(indent(section.count))\(keys[keys.count - 1]): \(value)")
         }
+        // A server refuses a file that has only comments.
+        if lines.last == "" { lines.append("{}") }
         return lines.joined(separator: "\n") + "\n"
     }
 

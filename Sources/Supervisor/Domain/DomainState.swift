@@ -8,7 +8,6 @@ import PikoFeatureSeam
 import PikoNodeState
 import PikoReactor
 import PikoServerSettings
-import PikoTelemetry
 
 /// The files of `DomainFiles`.
 enum DomainState {
@@ -17,22 +16,14 @@ enum DomainState {
         var stored = try read(invocation)
         try stored.refuseIgnoredNode()
         let move = try OwnAddress.refresh(&stored)
-        return (try load(stored, formerFolder: ""), move)
+        return (try load(stored, formerFolder: "", isStart: true), move)
     }
 
     /// Reads the configuration again. `formerFolder`: the running server's state folder.
     static func load(_ invocation: Invocation, formerFolder: String, unsavedMove: AddressMove?) throws(ConfigError) -> ServerConfig {
         var stored = try read(invocation)
         if let unsavedMove, unsavedMove.isMissing(from: stored.node) { stored.node = unsavedMove.settings }
-        return try load(stored, formerFolder: formerFolder)
-    }
-
-    static func warnOfMissingVolume(_ config: ServerConfig, _ log: Logger) {
-        let folder = config.server.stateFolder
-        guard !config.server.domain.isEmpty, Container.wouldLose(folder) else { return }
-        log.warn(.server, "the state folder is on no volume") {
-            $0.field("hint", "users, keys and certificates end with this container; mount a volume at \(folder)")
-        }
+        return try load(stored, formerFolder: formerFolder, isStart: false)
     }
 
     private static func read(_ invocation: Invocation) throws(ConfigError) -> StoredSettings {
@@ -44,16 +35,31 @@ enum DomainState {
     }
 
     /// An existing key is never replaced.
-    private static func load(_ stored: StoredSettings, formerFolder: String) throws(ConfigError) -> ServerConfig {
+    private static func load(_ stored: StoredSettings, formerFolder: String, isStart: Bool) throws(ConfigError) -> ServerConfig {
         for name in [StoredSettings.nodeName, StoredSettings.sharedName] where !formerFolder.isEmpty {
             guard FileAccess.owner(of: "\(formerFolder)/\(name)") != nil, FileAccess.isMissing("\(stored.folder)/\(name)") else { continue }
             throw ConfigError("server.state_dir: \(formerFolder) has this node's settings; stop the server, and move that folder")
         }
         return try stored.load(read: FileContents.read) { (config: ServerConfig) throws(ConfigError) in
             if let problem = FolderFormat.problem(of: config.stateFolder) { throw ConfigError(problem) }
+            if isStart { try requireLastingFolder(config, stored) }
             if !formerFolder.isEmpty { try StateLock.checkMove(from: formerFolder, to: config.stateFolder) }
             try create(for: config, formerFolder: formerFolder, derivesKeys: !stored.hasClusterKey)
         }
+    }
+
+    private static func requireLastingFolder(_ config: ServerConfig, _ stored: StoredSettings) throws(ConfigError) {
+        try StateFolderAccess.requireFolder(of: config, ProgramEnvironment.variables)
+        let domain = config.server.domain
+        if domain.isEmpty || domain == "localhost" || DomainName.isBelowLocalhost(domain) { return }
+        let isNamed = !stored.given["server.state_dir"].isEmpty || ProgramEnvironment.variables["STATE_DIRECTORY"] != nil
+        // A node with peers gets its records back from them.
+        guard !isNamed, config.cluster.join.isEmpty, Container.wouldLose(config.stateFolder) else { return }
+        throw ConfigError(
+            """
+            server.state_dir: \(config.stateFolder) is on no volume, so users, keys and certificates would end with this container; mount \
+            a volume there. If you don't need them later, name the folder with --server.state-dir
+            """)
     }
 
     /// The contents of a key's file.

@@ -109,7 +109,6 @@ final class Reloader {
             let config = try tenants.readConfigWithTenants()
             var outcome = ReloadOutcome()
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
-            if !outcome.changed.isEmpty { try refuseBlankFile() }
             try owners.check(config)
             if !followsCluster { try AppliedGuards.check(config, stateFolder: config.stateFolder) }
             if !followsCluster { try refuseInheritedGuards(config) }
@@ -286,19 +285,6 @@ final class Reloader {
             reload.max_generations (\(policy.generationsMax)) reached: old workers still have connections that can't move to new workers. Wait until \
             they end, limit their time with reload.drain_timeout, or raise reload.max_generations
             """)
-    }
-
-    /// A full disk or an editor can leave the file empty. Applying it would remove all access rules.
-    private func refuseBlankFile() throws(ConfigError) {
-        guard let path = parts.invocation.configPath else { return }
-        let bytes: [UInt8]
-        do throws(SystemError) {
-            bytes = try FileContents.read(path, bytesMax: ConfigFile.bytesMax)
-        } catch {
-            throw ConfigError("config: \(error)")
-        }
-        guard ConfigFile(name: path, bytes: bytes).isBlank else { return }
-        throw StoredSettings.blank(path)
     }
 
     private func refuseInheritedGuards(_ config: ServerConfig) throws(ConfigError) {

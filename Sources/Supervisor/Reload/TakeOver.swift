@@ -100,6 +100,7 @@ private final class Rehearsal: WorkerLinkOwner {
         let log = Logger(settings: LogSettings(), clock: { SystemClock.unixNanoseconds }, sink: StandardErrorSink.shared)
         try checkRunningSettings(state, next: config, log: log)
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
+        try StateFolderAccess.requireFolder(of: config, ProgramEnvironment.variables)
         let loop = try NodeStart.makeLoop(config)
         try PublicGossip.checkMembers(members, config, loop)
         SignalSource.ignorePipeSignal()

@@ -126,7 +126,7 @@ class Folder:
         if text := value.text or self.contents(key):
             path.write_text(text)
             path.chmod(0o700)
-        elif key.endswith("tenants_dir"):
+        elif key.endswith("tenants_dir") or key == "server.state_dir":
             path.mkdir(exist_ok=True)
         return value.form.format(path)
 
