@@ -104,12 +104,15 @@ def test_each_node_lists_tokens_and_a_later_tenant_sees_none(nodes):
     assert listed(second, "acme") == []
 
 
-def test_revoking_an_enrolment_token_says_whether_its_devices_end(nodes):
+def test_revoking_an_enrolment_token_keeps_its_devices(nodes):
     node = nodes[0]
     call(node, "PUT", "tenants/pumps", {})
-    for image, claim, ending in ("a", "--jti a", ", and all devices that it has enrolled."), ("b", "--sub enrolment-b", "."):
+    for image, claim in ("a", "--jti a"), ("b", "--sub enrolment-b"):
         run(node, f"fleet key --prefix pump --jti {image} --tenant-id pumps")
-        assert f"token {image} for pump-*{ending}" in run(node, f"tenants revoke pumps {claim} --output table").stdout
+        done = run(node, f"tenants revoke pumps {claim} --output table")
+        assert f"token {image} for pump-*." in done.stdout and ("enrolled devices stay" in done.stderr) == (image == "a")
+    entries = call(node, "GET", "revocations?search=pumps")["items"]
+    assert [(one.get("jti"), one["sub"]) for one in entries] == [(None, "enrolment-a"), (None, "enrolment-b")], "devices have the token's ID"
 
 
 def test_tokens_beyond_the_list_still_work(nodes):

@@ -59,8 +59,8 @@ enum TenantCommands {
             ManageCommand.spec(
                 "revoke", "Revoke a tenant's token permanently.",
                 """
-                Closes the token's connections. piko tenants tokens lists the tokens. Revoking an enrolment token's ID also revokes all \
-                devices that it has enrolled; piko fleet stop-enrolment keeps them.
+                Closes the token's connections. piko tenants tokens lists the tokens. For an enrolment token in that list, --jti only \
+                stops the enrolment, and enrolled devices stay.
                 """,
                 arguments: tenant,
                 flags: [
@@ -93,13 +93,7 @@ enum TenantCommands {
         case "token": return try token(command, path)
         case "tokens": return try TenantTokenCommands.list(command, path)
         case "new-keys": return try TenantTokenCommands.replaceKeys(command, path)
-        case "revoke":
-            var entry = RevocationRequest()
-            entry.id = try command.value("jti")
-            entry.subject = try command.value("sub")
-            entry.tenant = name
-            let answer = try client.call(.post, "revocations", entry.json)
-            return command.print(answer, saying: TenantTokenCommands.sentence(for: RevocationDocument(answer)))
+        case "revoke": return try TenantTokenCommands.revoke(command, path)
         case "usage": return command.print(try client.call(.get, path + "/usage"))
         case "suspend", "resume": return try UserCommands.suspend(command, path)
         case "remove": return command.print(try client.call(.delete, path), saying: "Removed \(name).")

@@ -1,5 +1,6 @@
-// `piko tenants tokens` and `new-keys`: who has access to a tenant, and how to end all of it.
+// `piko tenants tokens`, `revoke` and `new-keys`: who has access to a tenant, and how to end all of it.
 
+import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoDocuments
@@ -56,14 +57,27 @@ enum TenantTokenCommands {
         return days > 1 ? "expires in \(days) days" : "expires at \(end.text)"
     }
 
-    /// What a revocation has ended, in one line for each token.
-    static func sentence(for answer: RevocationDocument) -> String {
-        let ended = (answer.ended ?? []).map { token in
-            // Devices inherit their enrolment token's ID.
-            let devices = token.role == .enrolment && answer.id != nil ? ", and all devices that it has enrolled" : ""
-            return "Ended the \(VisibleText.escaping(token.phrase))\(devices)."
+    static func revoke(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        var entry = RevocationRequest()
+        entry.id = try command.value("jti")
+        entry.subject = try command.value("sub")
+        entry.tenant = command.name
+        // Devices inherit their enrolment token's ID, but not its subject.
+        if let id = entry.id, entry.subject == nil, try isEnrolmentToken(id, command, path) {
+            entry.id = nil
+            entry.subject = FleetKeys.enrolmentSubjectPrefix + id
+            Output.complain("This is an enrolment token. No new device can enrol with it, and enrolled devices stay.\n")
         }
-        return (["Revoked."] + ended).joined(separator: "\n")
+        let answer = try command.client.call(.post, "revocations", entry.json)
+        let ended = (RevocationDocument(answer).ended ?? []).map { "Ended the \(VisibleText.escaping($0.phrase))." }
+        return command.print(answer, saying: (["Revoked."] + ended).joined(separator: "\n"))
+    }
+
+    private static func isEnrolmentToken(_ id: String, _ command: ManageCommand, _ path: String) throws(CommandFailure) -> Bool {
+        // Only other nodes may have the tenant's file.
+        guard try command.client.find(path + "/tokens?limit=1") != nil else { return false }
+        let tokens = try command.client.list(path + "/tokens").map { ListedToken($0) }
+        return tokens.contains { $0.id == id && $0.role == .enrolment }
     }
 
     static func replaceKeys(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
