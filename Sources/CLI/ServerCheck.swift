@@ -35,13 +35,13 @@ enum ServerCheck {
         } catch {
             lines += error.message.split(separator: "\n").map(String.init)
         }
-        return lines + inheritedGuards(config, OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners)
+        return lines + guardProblems(config, OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners)
     }
 
-    private static func inheritedGuards(_ config: ServerConfig, _ owners: StoredOwners) -> [String] {
+    private static func guardProblems(_ config: ServerConfig, _ owners: StoredOwners) -> [String] {
         var whole = config
         whole.upstream.tenants += owners.tenants
-        return InheritedGuard.all(in: whole).map { "Warning: \(VisibleText.escaping($0.warning))" }
+        return whole.guardProblems.map { "Warning: \(VisibleText.escaping($0))" }
     }
 
     private static func describe(_ invocation: Invocation, _ environment: [String: String]) throws(CommandFailure) -> String {
@@ -71,7 +71,7 @@ enum ServerCheck {
         }
         for conflict in owners.conflicts(with: tenants) { text += "# Warning: \(VisibleText.escaping(conflict))\n" }
         for warning in tenants.warnings { text += "# Warning: \(VisibleText.escaping("\(warning.key): \(warning.message)"))\n" }
-        for line in inheritedGuards(tenants, owners) { text += "# \(line)\n" }
+        for line in guardProblems(tenants, owners) { text += "# \(line)\n" }
         if let note = RulesConfig.noteOnTenants(config) { text += "# Note: \(VisibleText.escaping(note))\n" }
         let client = (try? FileContents.readFile(config.proxy.nodeTLS.certificate, bytesMax: 1 << 20)) ?? []
         if !CertificateFacts.read(client).allSatisfy(\.servesClients) {

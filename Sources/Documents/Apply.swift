@@ -14,8 +14,14 @@ package struct ApplyRequest: Document {
     package mutating func map(_ fields: inout Fields) {
         fields.map("settings", &settings)
         fields.map("remove", &removed, "The keys and sections to remove.")
-        fields.optional("confirmed", &confirmed, "Fail unless exactly these patterns lose a guard.")
+        fields.optional("confirmed", &confirmed, "Change nothing if the settings omit other guards than these.")
         fields.optional("local", &local, "The keys of the file that nodes don't share.")
+    }
+
+    /// Whether the caller has accepted all that the settings leave out.
+    package func confirms(_ answer: ApplyAnswer) -> Bool {
+        guard let confirmed else { return true }
+        return Set(answer.omitted ?? []).isSubset(of: confirmed)
     }
 }
 
@@ -27,6 +33,7 @@ package struct ApplyAnswer: Document {
     package var changed: [String] = []
     package var dropped: [String]?
     package var unguarded: [String] = []
+    package var omitted: [String]?
     package var warnings: [String] = []
     package var report: AccessReport?
 
@@ -39,6 +46,7 @@ package struct ApplyAnswer: Document {
         fields.optional("failure", &failure)
         fields.map("changed", &changed, "The keys that get another value.")
         fields.map("unguarded", &unguarded, "The endpoint patterns that lose a guard, or a part of one.")
+        fields.optional("omitted", &omitted, "The guards and keys that go because the settings leave them out.")
         fields.optional("dropped", &dropped, "The port ranges and routes that the new lists leave out.")
         fields.map("warnings", &warnings)
         fields.optional("report", &report)

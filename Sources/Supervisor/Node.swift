@@ -65,7 +65,8 @@ final class Node {
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
     private lazy var events: EventFeature = .init(featureParts, owners: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries)
     private lazy var owners = OwnerService(
-        parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, claimKeeper: leases, ledger: ledger)
+        parts, lifecycle: lifecycle, registry: registry, table: ownerTable, files: ownerFiles, presence: presence, claimKeeper: leases,
+        ledger: ledger)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in readiness.reconsider() }
     private lazy var tokens: TokenList = .init(records: parts.records, lifecycle: lifecycle, tenants: tenants, table: ownerTable)
@@ -114,7 +115,7 @@ final class Node {
             parts.loop, registry: registry, agents: memory.agents, reporter: reporter, readiness: readiness, cluster: currentCluster),
         ReleaseWatch(records: parts.records) { [unowned self] in features.flatMap { $0.rollbackObstacles } },
         FormatFile(in: parts.state),
-        ImpliedGuards(lifecycle: lifecycle),
+        GuardProblems(lifecycle: lifecycle),
         tokens, keyChange, events, commands,
     ]
     private(set) lazy var tenants = TenantStore(
@@ -158,7 +159,7 @@ final class Node {
                 survey: AgentGuardSurvey(parts, registry: registry, demands: guardDemands, cluster: currentCluster)),
             ApplyOperations(
                 parts: parts, editor: editor, shared: sharedSettings, ledger: ledger, tenants: self.tenants, reporter: reporter,
-                registry: registry),
+                registry: registry, owners: owners),
             tenants,
             RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents, tokens: tokens),
             NodeOperations(

@@ -75,9 +75,16 @@ import Testing
             upstream: {tenants: [{\(Self.tenant), domains: [acme.test], routes: [shop.test=shop], \(ofTenant)}]}
             \(list("!\(pattern)"))
             """)
-        let advice = config.warnings.map { String($0.message.split(separator: "use ").last ?? "") }
+        let advice = config.guardProblems.map { String($0.split(separator: "use ").last ?? "") }
         let own = pattern.contains("/") ? nil : endpoint?.replacing("acme/", with: "")
         #expect(advice == [endpoint, own].compactMap { $0.map { "\"\($0)\"" } })
+    }
+
+    @Test func onlyANewHostIsRefused() throws {
+        let routes = "proxy.routes: [shop.test=shop, \"*.eu.shop.test=eu-ingress._.eu.shop.test\"]\n"
+        let stored = try started(routes + list("!shop.test"))
+        #expect(throws: ConfigError.self) { try HostPatterns.check(stored, after: try started(routes)) }
+        try HostPatterns.check(try started(routes + list("!shop.test !eu-ingress.eu.shop.test")), after: stored)
     }
 
     @Test func listenersOfOneEndpointShareTheirGuards() throws {

@@ -60,16 +60,18 @@ def test_a_tenants_file_with_a_hidden_guard_applies_with_it(new_node, agent, fol
         return verdict(ask(node, name, headers=[("x-piko-tenant-id", "acme")], source="127.0.0.2"))
     write(HSTS, {"match": "admin", "access": NEAR})
     node = new_node(workers=1, config=json.dumps({"upstream": {"tenants_dir": str(folder.path)}}))
-    node.expected_errors.append("hides the guard")
+    node.expected_errors += ["hides the guard", "is a host"]
     for name in ("admin", "web"):
         agent(node, "acme", name=name)
     assert [stranger("admin"), stranger("web")] == [OUTSIDE, OK] and node.logged("rules have a mistake")
     assert "hides the guard" in command(node, "check", "--upstream.tenants-dir", folder.path)[1]
     wait_until(lambda: "hides the guard" in problems(node), 20 * SLOW, every=0.2)
     mark = node.mark()
-    write({"match": "web.acme.test", "access": NEAR}, HSTS, {"match": "web", "access": NEAR})
+    write({"match": "web.acme.test", "access": NEAR})
+    wait_until(lambda: "is a host" in problems(node), 20 * SLOW, every=0.2)
+    assert stranger("admin") == OUTSIDE, "the last good version stays"
+    write(HSTS, {"match": "web", "access": NEAR})
     assert '"web"' in node.wait_log("rules have a mistake", after=mark)["err"]
-    assert 'use "web"' in node.wait_log("insecure setting", after=mark, key="upstream.tenants.acme.endpoints.0")["err"]
     wait_until(lambda: stranger("web") == OUTSIDE, 20 * SLOW, every=0.1)
     write({"match": "web", "access": NEAR})
     wait_until(lambda: "hides the guard" not in problems(node), 20 * SLOW, every=0.2)

@@ -293,9 +293,9 @@ def test_rules_protect_an_endpoint_until_they_are_removed(site: Site) -> None:
 def test_apply_names_a_lost_guard_and_asks_at_a_terminal(site: Site) -> None:
     applied(site.first, {"endpoints": [{"match": "pump-*", "token": "required"}]})
     file = site.cluster.folder / "next.yaml"
-    file.write_text(json.dumps({"endpoints": [{"match": f"wiki.{DOMAIN}", "token": "required"}]}))
+    file.write_text(json.dumps({"endpoints": [{"match": "wiki", "token": "required"}]}))
     plan = site.first.run("apply", "--dry-run", file)
-    assert "lose a guard: pump-*" in plan.stdout and "is a host" in plan.stderr
+    assert "lose a guard: pump-*" in plan.stdout
     main, terminal = pty.openpty()
     for typed, status, visited in (b"\n", 1, 401), (b"y\n", 0, 502):
         os.write(main, typed)

@@ -348,7 +348,7 @@ def test_each_change_has_one_audit_line_without_secrets(site):
     api = Api(admin_port(site), new_key(site.control[1], "billing"))
     site.server.wait_log("^audit$", action="admin_key.create", object="billing")
     mark = site.server.mark()
-    api("PUT", "tenants/audited", {"auth": {"hmac_secret_key": SECRET}})
+    api("PUT", "tenants/audited", {"auth": {"hmac_secret_key": SECRET + "3"}})
     secrets = [api.credential, api.token("audited"), *api("PUT", "users/audited", {"note": '"}{'})["invite"]["token"].split("~")]
     api("PATCH", "tenants/audited", {"wrong": 1}, status=400)
     api("DELETE", "tenants/audited")

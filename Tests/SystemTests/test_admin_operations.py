@@ -202,7 +202,7 @@ def test_changes_of_keys_and_settings_have_an_audit_line(tmp_path):
 @pytest.mark.parametrize(
     ("action", "command", "text"),
     [
-        ("rule.set", "rules set repeated --require-token", ""),
+        ("rule.set", "rules set repeated-site --require-token", ""),
         ("tenant.put", "tenants put repeated -", "limits: {max_tunnels: 3}"),
         ("user.put", "users put repeater --max-endpoints 3", ""),
         ("settings.apply", "server apply -", "proxy: {timeout: 77s}"),

@@ -42,7 +42,7 @@ def test_apply_says_whether_it_has_changed_something(site, tmp_path):
     key = tmp_path / "fleet.key"
     for _ in range(2):
         key.write_text(succeeds("token", "key"))
-        check_changes_once(site, "server", "apply", "-", stdin=json.dumps({"fleet": {"key_file": [str(key)]}}))
+        check_changes_once(site, "server", "apply", "-", "--yes", stdin=json.dumps({"fleet": {"key_file": [str(key)]}}))
     settings = "{proxy: {timeout: 5m}, server: {workers: 1}}"
     first = answer(site, "server", "apply", "-", stdin=settings)
     assert (first["keys"], first["skipped"], list(first["nodes"].values())) == (["proxy.timeout"], ["server.workers"], [""])
@@ -66,7 +66,7 @@ def test_rules_and_tenants_say_whether_they_have_changed(site):
         {"auth": {"hmac_secret_key": succeeds("token", "key").strip()}},
         {"auth": {"hmac_secret_key": succeeds("token", "key").strip()}},
     ]:
-        check_changes_once(site, "tenants", "put", "filed", "-", stdin=json.dumps(settings))
+        check_changes_once(site, "tenants", "put", "filed", "-", "--yes", stdin=json.dumps(settings))
     for output in [], ["-o", "yaml"]:
         assert "changed" not in succeeds("tenants", "put", "acme", *output, *site.control), "pipes get what they always got"
 
@@ -113,8 +113,6 @@ def test_apply_fails_where_nobody_would_see_its_question(site, tmp_path):
     done = at_hidden_terminal(*apply, opened)
     assert done.returncode == 1 and "shop" in done.stderr and "--yes" in done.stderr
     assert json.loads(at_hidden_terminal(*apply, opened, "--yes", "--json").stdout)["unguarded"] == ["shop"]
-    succeeds(*apply, guarded)
-    assert "lose a guard: shop" in succeeds(*apply, opened), "a script without a terminal goes on"
 
 
 def test_no_command_asks_for_a_token_at_a_hidden_prompt(site, tmp_path):

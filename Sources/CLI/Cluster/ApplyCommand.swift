@@ -1,6 +1,5 @@
 // `piko server apply`: sends a file of shared settings to the server on this machine, and says what changes.
 
-import Glibc
 import PikoBase
 import PikoConfig
 import PikoDocuments
@@ -15,16 +14,15 @@ enum ApplyCommand {
         name: "apply", summary: "Change routes, rules and other settings on all nodes.",
         details: """
             Each key in FILE replaces that shared setting, and null removes it. Files that the keys name are sent along. Nothing \
-            changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it. At a terminal, it \
-            asks before an endpoint loses a guard. If standard input is a terminal but standard error is not, nobody would see the \
-            question, so such a change needs --yes.
+            changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it. If a list in FILE \
+            leaves out a guard or the fleet's signing key, the command asks first. Without a terminal, it needs --yes.
             """,
         command: .serverApply,
         arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file, or - for standard input.")],
         flags: [
             FlagSpec(
                 name: "dry-run", placeholder: "BOOL", isTruth: true, help: "Only check the file, and say who would gain or lose access."),
-            FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Don't ask before an endpoint loses a guard."),
+            OmissionPrompt.flag,
             ChangeOutput.flag,
         ] + ServerCommands.controlFlags,
         examples: [
@@ -61,15 +59,15 @@ enum ApplyCommand {
             let plan = ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request.json))
             return print(effects(of: plan, local: local) + ["This was a dry run; nothing has changed."], plan) ? 0 : 1
         }
-        // The settings have used up standard input, so the answer comes from the terminal that shows the question.
-        if invocation.arguments[0] == "-", ProgramEnvironment.isTerminal(2) { dup2(2, 0) }
-        let mayAsk = try !isSet("yes", invocation) && ProgramEnvironment.isTerminal(0)
-        if mayAsk {
-            let plan = ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request.json))
-            try confirm(plan)
-            request.confirmed = plan.unguarded
+        if try !isSet(OmissionPrompt.flag.name, invocation) { request.confirmed = [] }
+        var answer = ApplyAnswer(try ClusterCommands.ask("apply", invocation, request.json))
+        if !request.confirms(answer) {
+            let report = removals(answer) + (answer.report?.lines ?? [])
+            try OmissionPrompt.confirm(answer.omitted ?? [], effects: report, file: invocation.arguments[0])
+            request.confirmed = answer.omitted
+            answer = ApplyAnswer(try ClusterCommands.ask("apply", invocation, request.json))
         }
-        let answer = ApplyAnswer(try ClusterCommands.ask("apply", invocation, request.json))
+        guard request.confirms(answer) else { throw CommandFailure("piko: someone else has just changed the settings; try again") }
         let nodes = answer.nodes.allMembers.map { (name: $0.name, complaint: $0.value.string ?? "") }
         let hosts = HostNames(try? APIClient(invocation))
         var lines = nodes.map { "\($0.name): \($0.complaint.isEmpty ? "applied" : $0.complaint)" + hosts.suffix($0.name) }
@@ -103,19 +101,6 @@ enum ApplyCommand {
     private static func json(of answer: ApplyAnswer, local: [String]) -> String {
         let lists = JSONValue(fields: ["keys": JSONValue(strings: answer.changed), "skipped": JSONValue(strings: local + answer.skipped)])
         return ChangeOutput.json(changed: !answer.changed.isEmpty, answer.json.updating(lists.allMembers))
-    }
-
-    private static func confirm(_ plan: ApplyAnswer) throws(CommandFailure) {
-        if plan.unguarded.isEmpty { return }
-        for line in removals(plan) + (plan.report?.lines ?? []) { Output.complain(VisibleText.escaping(line) + "\n") }
-        Output.complain("These endpoints lose a guard: \(VisibleText.escaping(plan.unguarded.joined(separator: ", ")))\n")
-        guard ProgramEnvironment.isTerminal(2) else {
-            throw CommandFailure("piko: nothing has changed; standard error is not a terminal, so confirm this with --yes")
-        }
-        Output.complain("Go on? [y/N] ")
-        guard ["y", "yes"].contains(readLine()?.lowercased()) else {
-            throw CommandFailure("piko: nothing has changed; add those guards to the file, or keep them with piko rules add")
-        }
     }
 
     private static func patch(in file: ConfigFile, _ invocation: Invocation) throws(ConfigError) -> ApplyRequest {

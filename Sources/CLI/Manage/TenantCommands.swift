@@ -16,7 +16,8 @@ enum TenantCommands {
         """
         FILE replaces all of the tenant's settings, except its note and a suspension. Without FILE, only what the flags name changes. \
         Piko makes the keys if the tenant has none, and then keeps them. If a file in the server's settings defines the tenant, \
-        that FILE adopts it with its totals, claims and devices; then remove the file from every node.
+        that FILE adopts it with its totals, claims and devices; then remove the file from every node. If FILE leaves out a \
+        guard, the command asks first. Without a terminal, it needs --yes.
         """,
         arguments: tenant + [
             ArgumentSpec(
@@ -26,7 +27,7 @@ enum TenantCommands {
         flags: [
             FlagSpec(name: "domain", placeholder: "DOMAIN", isList: true, help: "ENDPOINT.DOMAIN leads to the tenant's endpoint."),
             FlagSpec(name: "public", placeholder: "BOOL", isTruth: true, help: "Let anyone use its endpoints without a token."),
-            ManageCommand.note, ManageCommand.dryRun,
+            ManageCommand.note, ManageCommand.dryRun, OmissionPrompt.flag,
         ], ExampleSpec("piko tenants put acme --domain acme.piko.example.com", "Add a customer:"),
         ExampleSpec("piko tenants put acme acme.yaml", "Use a file with lines such as \"limits: {max_tunnels: 20}\":"))
 
@@ -110,10 +111,20 @@ enum TenantCommands {
             "domains": command.list("domain"), "public": isPublic.map { .bool($0) }, "note": note,
         ])
         let (exists, name) = (old != nil, command.name)
+        if exists, file != nil { try confirmOmissions(in: settings, command, path) }
         return try command.change(exists && file == nil ? .patch : .put, path, settings) { _ in
             guard let old else { return "Added \(name). For its agent, run: piko tenants token \(name)" }
             return TenantSummary(old).isReadOnly ? "Adopted \(name)." : "Changed \(name)."
         }
+    }
+
+    private static func confirmOmissions(in settings: JSONValue, _ command: ManageCommand, _ path: String) throws(CommandFailure) {
+        let isConfirmed: Bool = try command.value(OmissionPrompt.flag.name) ?? false
+        let isDryRun: Bool = try command.value(ManageCommand.dryRun.name) ?? false
+        if isConfirmed || isDryRun { return }
+        let plan = TenantSummary(try command.client.call(.put, path + "/dry-run", settings))
+        guard let omitted = plan.omitted else { return }
+        try OmissionPrompt.confirm(omitted, effects: plan.receipt.report?.lines ?? [], file: command.invocation.arguments[1])
     }
 
     private static func token(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {

@@ -14,7 +14,7 @@ public enum LostGuards {
         var lost: Set<String> = []
         for (index, former) in old.enumerated() {
             let guarded = EndpointPattern(former.match)
-            let last = entries.firstIndex { $0.pattern.covers(guarded) && (guarded.namesTenant || !$0.pattern.namesTenant) }
+            let last = entries.firstIndex { replaces($0.pattern, guarded) }
             guard let last, keeps(entries[last].rule, former) else {
                 lost.insert(former.match)
                 continue
@@ -25,6 +25,11 @@ public enum LostGuards {
             }
         }
         return lost.sorted()
+    }
+
+    /// Whether an entry with the pattern applies to all endpoints of a former one.
+    static func replaces(_ pattern: EndpointPattern, _ former: EndpointPattern) -> Bool {
+        pattern.covers(former) && (former.namesTenant || !pattern.namesTenant)
     }
 
     /// The entries that are looser than a later guard of their endpoints.
@@ -98,7 +103,7 @@ public enum LostGuards {
     }
 
     /// Whether each of the inner blocks lies within an outer one.
-    private static func covers(_ outer: [String], _ inner: [String]) -> Bool {
+    static func covers(_ outer: [String], _ inner: [String]) -> Bool {
         let others = Set(inner).subtracting(outer)
         if others.isEmpty { return true }
         let blocks = outer.compactMap { AddressBlock(masking: $0) }

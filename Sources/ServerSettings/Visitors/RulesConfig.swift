@@ -199,8 +199,7 @@ public struct RulesConfig: Equatable, Sendable {
 
     /// The same for one tenant's list, or for the operator's. `key`: what messages call the list.
     public static func warnings(_ config: ServerConfig, tenant: TenantConfig?, key: String) -> [ConfigWarning] {
-        HostPatternWarnings.warnings(config, tenant: tenant, key: key)
-            + RuleMistakes(tenant?.endpoints ?? config.rules.endpoints, key: key, hasDomain: !config.server.domain.isEmpty).warnings
+        RuleMistakes(tenant?.endpoints ?? config.rules.endpoints, key: key, hasDomain: !config.server.domain.isEmpty).warnings
     }
 
     /// What `check` says about the rules that do less for a tenant's endpoint than for others.
@@ -261,11 +260,7 @@ public struct RulesConfig: Equatable, Sendable {
     }
 
     /// What would keep a rule of `piko rules` from working.
-    public static func problem(ofAdded rule: EndpointRule, _ config: ServerConfig) -> String? {
-        var alone = config
-        alone.rules.endpoints = [rule]
-        return lacksClusterKey(config) ? clusterKeyProblem : HostPatternWarnings.warnings(alone, tenant: nil, key: "").first?.message
-    }
+    public static func problemOfAddedRules(_ config: ServerConfig) -> String? { lacksClusterKey(config) ? clusterKeyProblem : nil }
 
     /// Whether the operator or a tenant has rules.
     public static func areUsed(by config: ServerConfig) -> Bool {

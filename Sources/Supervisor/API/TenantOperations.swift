@@ -30,6 +30,7 @@ struct TenantOperations: OperationSource {
         var changes: [RecordChange] = []
         /// All tenants after the change.
         var result: TenantSet
+        var omitted: [String] = []
     }
 
     var operations: [Operation] {
@@ -242,6 +243,9 @@ struct TenantOperations: OperationSource {
         let former = isNew ? file : try? old.config()
         try owners.check(config, replacing: former, among: plan.result.owners)
         try Self.refuseOpenings(tenant, config, after: old, formerRules: former?.endpoints ?? [])
+        // The file of an adopted tenant may be gone already, with the keys and patterns that it had.
+        if former != nil || tenant.adoptedFileID == nil { try refuseMistakes(in: config, replacing: former, among: plan.result.config) }
+        if let former, patch == nil { plan.omitted = OmittedGuards.phrases(from: former, to: config) { Self.isNull($0, in: masked) } }
         if isNew {
             plan.changes = [tenant.copy] + TenantIdentities.arrival(of: config, in: records.map)
         } else {
@@ -249,6 +253,22 @@ struct TenantOperations: OperationSource {
             plan.changes = tenant.changes(since: old, naming: { patch?[$0] != nil })
         }
         return plan
+    }
+
+    /// Whether the settings have `null` for the key, or for its section.
+    private static func isNull(_ key: String, in settings: JSONValue) -> Bool {
+        var value: JSONValue? = settings
+        for name in key.split(separator: ".") where value != JSONValue.null { value = value?[String(name)] }
+        return value == JSONValue.null
+    }
+
+    private func refuseMistakes(in tenant: TenantConfig, replacing former: TenantConfig?, among config: ServerConfig) throws(Refusal) {
+        if let found = owners.patternCheck(config).mistake(in: tenant.endpoints, after: former?.endpoints ?? [], of: tenant) {
+            throw Refusal(field: "endpoints.\(found.index)", found.text)
+        }
+        if let shared = SharedTenantKey.brought(by: tenant, replacing: former, among: config.upstream.tenants) {
+            throw Refusal(.conflict, field: shared.section, shared.message)
+        }
     }
 
     /// Refuses a change that looks like a guard, but is none on some version. What is already stored may stay.
@@ -292,7 +312,12 @@ struct TenantOperations: OperationSource {
         let before = reporter.baseline { NameSearch.tenant($0) == tenant.name }
         if mode == .dryRun {
             if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
-            return reporter.compare(before, with: before.map.with(result)) { call.reply(answer().reporting($0, of: mode)) }
+            let omitted = plan.omitted
+            return reporter.compare(before, with: before.map.with(result)) { report in
+                var forecast = answer()
+                if !omitted.isEmpty { forecast.omitted = omitted }
+                call.reply(forecast.reporting(report, of: mode))
+            }
         }
         let entry = AuditEntry(
             detail: changed.joined(separator: " "), fields: changed, suspends: suspends, isChange: isChanged || !changed.isEmpty)

@@ -40,7 +40,7 @@ struct RuleDraft {
             }
             added.options.insert(.withoutTenant)
         }
-        if let problem = added.rule.problem ?? RulesConfig.problem(ofAdded: added.rule, config) { throw Refusal(field: "match", problem) }
+        if let problem = added.rule.problem ?? RulesConfig.problemOfAddedRules(config) { throw Refusal(field: "match", problem) }
         guard added.storedText.utf8.count <= Self.bytesMax else { throw Refusal(field: "match", "its rule is too long; merge its lists") }
         return added
     }

@@ -84,7 +84,7 @@ struct RuleOperations: OperationSource {
         let draft = RuleDraft(request: request, former: former, replaces: replaces, config: config)
         let added = try draft.rule()
         let before = baseline(of: EndpointPattern(added.rule.match))
-        try check(pattern: added.rule.match, isServed: !before.endpoints.isEmpty)
+        try check(pattern: added.rule.match, isNew: former.isEmpty)
         let changes = try self.changes(storing: added, at: key, isNew: former.isEmpty)
         let after = map(before.map, replacing: key, with: added)
 
@@ -112,15 +112,13 @@ struct RuleOperations: OperationSource {
         return reporter.baseline { pattern.matches($0) || names.wildcardIngress(above: $0).map(pattern.matches) == true }
     }
 
-    private func check(pattern: String, isServed: Bool) throws(Refusal) {
+    private func check(pattern: String, isNew: Bool) throws(Refusal) {
         let named = tenants(namedBy: pattern)
         if named.count > 1, let other = named.first(where: { $0 != NameSearch.tenant(pattern) }) {
             let reason = "patterns ignore case, so it would also cover the tenant \"\(other)\""
             throw Refusal(.conflict, field: "match", "\(reason); add the guard to endpoints in the tenant's own settings")
         }
-        if let host = DomainName.normalised(pattern), host.contains("."), !isServed, owners.owner(ofHost: host) != nil {
-            throw Refusal(field: "match", "\"\(host)\" is a host, but a rule takes an endpoint's name; find it with piko explain \(host)")
-        }
+        if isNew, let mistake = owners.patternCheck(config).mistake(in: pattern) { throw Refusal(field: "match", mistake) }
     }
 
     private func changes(storing added: AddedRule, at key: RecordKey, isNew: Bool) throws(Refusal) -> [RecordChange] {

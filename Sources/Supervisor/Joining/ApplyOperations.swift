@@ -32,6 +32,7 @@ struct ApplyOperations: OperationSource {
     let tenants: TenantStore
     let reporter: AccessReporter
     let registry: Registry
+    let owners: OwnerService
 
     /// Only these keys can take a name from a user, a tenant or a claim.
     private static let namingKeys = ["proxy.routes", "proxy.ports", "proxy.public_url", "upstream.tenants", "upstream.host", "login.host"]
@@ -42,10 +43,12 @@ struct ApplyOperations: OperationSource {
     }
 
     private func describe(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        checkAtPeers(try plan(request), turn) { plan throws(ConfigError) in
-            turn.end()
-            reply(plan.answer, comparing: plan.baseline, with: forecast(plan), turn)
-        }
+        checkAtPeers(try plan(request), turn) { plan throws(ConfigError) in replyWithForecast(plan, turn) }
+    }
+
+    private func replyWithForecast(_ plan: Plan, _ turn: SettingsEditor.Turn) {
+        turn.end()
+        reply(plan.answer, comparing: plan.baseline, with: forecast(plan), turn)
     }
 
     /// What a reload with the plan's settings would put into force.
@@ -68,6 +71,11 @@ struct ApplyOperations: OperationSource {
 
     private func apply(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
         checkAtPeers(try plan(request), turn) { plan throws(ConfigError) in
+            if !request.confirms(plan.answer) {
+                var refused = plan
+                refused.answer.failure = "nothing has changed, because the settings leave out a guard"
+                return replyWithForecast(refused, turn)
+            }
             guard try shared.current() == plan.before.bundle else { throw Self.overtaken }
             try editor.reload(with: plan.bundle.stateFiles(as: StoredSettings.sharedName)) { failure in
                 if let failure { turn.fail(failure) } else { publish(plan, turn) }
@@ -98,6 +106,8 @@ struct ApplyOperations: OperationSource {
         let setup = try editor.check(bundle)
         let config = setup.config
         try Self.refuseInheritedGuards(values, after: before.values, hasDomain: !config.server.domain.isEmpty)
+        try refuseMistakenPatterns(values, after: before.values, config)
+        if !config.server.domain.isEmpty { try SharedTenantKey.check(config, after: editor.running) }
 
         let named = part.keys.map(SettingsBundle.field) + request.removed
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }
@@ -112,7 +122,10 @@ struct ApplyOperations: OperationSource {
         let formerLists = patch["endpoints"] == nil ? [] : records.conflictingRules + [before.values.rules]
         plan.answer.unguarded = Set(formerLists.flatMap { LostGuards.patterns(from: $0, to: values.rules) }).sorted()
         plan.answer.unguarded += LostGuards.others(from: editor.running, to: config)
-        if let confirmed = request.confirmed, confirmed != plan.answer.unguarded { throw Self.overtaken }
+        let isNull = { (key: String) in SettingValues.isKey(key, in: request.removed) }
+        var omitted = OmittedGuards.phrases(from: editor.running, to: config, isNull: isNull)
+        if !isNull("endpoints") { omitted += formerLists.flatMap { OmittedGuards.phrases(from: $0, to: values.rules) } }
+        if !omitted.isEmpty { plan.answer.omitted = Set(omitted).sorted() }
         plan.answer.warnings = config.warnings.map { "\($0.key): \($0.message)" }
         plan.answer.warnings += config.fleet.warnings(replacing: editor.running.fleet)
         plan.answer.warnings += GuardSettings.warnings(from: editor.running, to: config)
@@ -143,6 +156,26 @@ struct ApplyOperations: OperationSource {
         let formerLists = former.tenantRules
         for list in values.tenantRules {
             try InheritedGuard.check(list.rules, after: formerLists.first { $0.tenant == list.tenant }?.rules ?? [], key: list.key)
+        }
+    }
+
+    /// This node's own lists count as known, so that they can move to the shared settings.
+    private func refuseMistakenPatterns(_ values: SettingValues, after former: SettingValues, _ config: ServerConfig) throws(ConfigError) {
+        let running = editor.running
+        var whole = config
+        whole.upstream.tenants += running.upstream.tenants.filter { $0.isFromFile || $0.source == .record }
+        let check = owners.patternCheck(whole)
+        if let found = check.mistake(in: values.rules, after: former.rules + running.rules.endpoints, of: nil) {
+            throw ConfigError("endpoints.\(found.index): \(found.text)")
+        }
+        let formerLists = former.tenantRules
+        for list in values.tenantRules {
+            guard let tenant = config.upstream.tenants.first(where: { $0.id == list.tenant }) else { continue }
+            let shared = formerLists.first { $0.tenant == tenant.id }?.rules ?? []
+            let own = running.upstream.tenants.first { $0.id == tenant.id }?.endpoints ?? []
+            if let found = check.mistake(in: list.rules, after: shared + own, of: tenant) {
+                throw ConfigError("\(list.key).\(found.index): \(found.text)")
+            }
         }
     }
 

@@ -42,6 +42,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     private let parts: NodeParts
     private let lifecycle: Lifecycle
+    private let registry: Registry
     private let table: OwnerTable
     private let files: OwnerFileWatch
     private let presence: UserPresence
@@ -55,10 +56,10 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private static let lingering: UInt64 = 30_000
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence,
-        claimKeeper: ClaimKeeper,
-        ledger: ReferenceLedger
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence,
+        claimKeeper: ClaimKeeper, ledger: ReferenceLedger
     ) {
+        self.registry = registry
         self.ledger = ledger
         (self.parts, self.lifecycle, self.table, self.files, self.presence, self.claimKeeper) = (
             parts, lifecycle, table, files, presence, claimKeeper
@@ -102,7 +103,18 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     private func tenant(named name: String) -> TenantConfig? { config.upstream.tenants.first { $0.id == name } }
 
-    func owner(ofHost host: String) -> OwnerName? { table.names.adding(claimKeeper.permitted).place(of: host).owner }
+    /// `config`: the settings with which the patterns will apply.
+    func patternCheck(_ config: ServerConfig) -> PatternCheck {
+        PatternCheck(
+            config: config,
+            names: { [table, claimKeeper] in table.names.adding(claimKeeper.permitted) },
+            aliases: parts.aliases,
+            claimant: { [claimKeeper] host in claimKeeper.permitted.first { $0.name == .host(host) }?.endpoint.text },
+            isConnected: { [registry] pattern in
+                registry.routes.localCounts.contains { $0.count > 0 && pattern.matches($0.endpoint) }
+                    || registry.routes.remote.endpoints.contains { pattern.matches($0) }
+            })
+    }
 
     func status(of user: User) -> UserStatus {
         let online = table.index.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
@@ -268,6 +280,9 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private func checkGrants(_ change: UserChange, of user: User) throws(Refusal) {
         let newReach = Set(change.reach ?? []).subtracting(user.reach).sorted()
         try checkTenants(in: newReach)
+        for item in newReach {
+            if let mistake = patternCheck(config).mistake(in: item) { throw Refusal(field: "reach", mistake) }
+        }
         if let address = change.newEmail(for: user), let other = table.index.holder(ofEmail: address, besides: user) {
             throw Refusal(.conflict, field: "email", "\(other.name) has the address \(address); take it from that user first")
         }

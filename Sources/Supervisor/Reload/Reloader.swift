@@ -111,7 +111,7 @@ final class Reloader {
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
             try owners.check(config)
             if !followsCluster { try AppliedGuards.check(config, stateFolder: config.stateFolder) }
-            if !followsCluster { try refuseInheritedGuards(config) }
+            if !followsCluster { try refuseMistakenRules(config) }
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, movesGossip: movesGossip, done)
         } catch {
@@ -287,12 +287,13 @@ final class Reloader {
             """)
     }
 
-    private func refuseInheritedGuards(_ config: ServerConfig) throws(ConfigError) {
+    private func refuseMistakenRules(_ config: ServerConfig) throws(ConfigError) {
         var former = lifecycle.setup.config
         // The cluster's list is in use, even if this node's own list has hidden it so far.
         if try config.rules.endpoints == SettingValues(appliedIn: config.stateFolder).rules { former.rules = config.rules }
         do throws(ConfigError) {
             try InheritedGuard.check(config, after: former)
+            try HostPatterns.check(config, after: former)
         } catch {
             throw parts.invocation.configPath.flatMap { error.placed(in: $0, environment: parts.invocation.variables) } ?? error
         }

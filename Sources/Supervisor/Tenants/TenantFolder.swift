@@ -157,7 +157,7 @@ struct TenantFolder: @unchecked Sendable {
         var files = WatchedFiles()
         do throws(ConfigError) {
             let (tenant, mistake) = try Self.read(path, TenantFile.tenant(of: name) ?? "", environment, config, &files)
-            if let former = before.tenant { try Self.checkRules(of: tenant, after: former, in: path, environment) }
+            if let former = before.tenant { try Self.checkRules(of: tenant, after: former, in: path, environment, config) }
             entry.tenant = tenant
             entry.problem = nil
             entry.mistake = mistake ?? RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first
@@ -171,11 +171,12 @@ struct TenantFolder: @unchecked Sendable {
         return entry.tenant != before.tenant || entry.problem != before.problem || entry.words != before.words
     }
 
-    private static func checkRules(of tenant: TenantConfig, after former: TenantConfig, in path: String, _ environment: [String: String]?)
-        throws(ConfigError)
-    {
+    private static func checkRules(
+        of tenant: TenantConfig, after former: TenantConfig, in path: String, _ environment: [String: String]?, _ config: ServerConfig
+    ) throws(ConfigError) {
         do throws(ConfigError) {
             try InheritedGuard.check(tenant.endpoints, after: former.endpoints, key: "endpoints")
+            try HostPatterns.check(config, tenant: tenant, after: former.endpoints, key: "endpoints")
         } catch {
             throw error.placed(in: path, environment: environment) ?? ConfigError("\(path): \(error.message)")
         }

@@ -93,7 +93,7 @@ class Site:
     def apply(self, node: Member, settings: dict[str, Any], *flags: str) -> Outcome:
         file = self.folder / f"apply-{node.host}.yaml"
         file.write_text(json.dumps(settings))
-        return self.command(node, "server", "apply", *flags, file, shown=" ".join(["apply", *flags, json.dumps(settings)]))
+        return self.command(node, "server", "apply", "--yes", *flags, file, shown=" ".join(["apply", *flags, json.dumps(settings)]))
 
     def explain(self, node: Member, place: str) -> Any:
         url = f"tcp://{DOMAIN}:{place}" if place.isdigit() else f"https://{place}:{self.cluster.port}/"

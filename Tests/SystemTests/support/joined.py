@@ -78,7 +78,7 @@ class Member:
 
     def apply(self, settings: object) -> Any:
         (self.cluster.folder / "apply.yaml").write_text(json.dumps(settings))
-        return self.run("apply", self.cluster.folder / "apply.yaml")
+        return self.run("apply", "--yes", self.cluster.folder / "apply.yaml")
 
     def ask_admin(self, target: str) -> Any:
         with Connection(self.admin, timeout=DEADLINE) as client:

@@ -60,7 +60,7 @@
 - name: Put the tenants
   ansible.builtin.include_tasks: put.yaml
   vars:
-    piko_server_command: tenants put {{ item | quote }}
+    piko_server_command: tenants put --yes {{ item | quote }}
     piko_server_file: "{{ piko_server_tenants[item] or {} }}"
   loop: "{{ (piko_server_tenants or {}) | list }}"
 

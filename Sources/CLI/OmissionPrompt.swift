@@ -1,0 +1,24 @@
+// Gets the operator's yes before a file drops a guard by leaving it out.
+
+import Glibc
+import PikoBase
+import PikoConfig
+import PikoHelpers
+import PikoReactor
+import PikoText
+
+enum OmissionPrompt {
+    static let flag = FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Go on although FILE leaves out a guard.")
+
+    /// Throws unless someone agrees at a terminal. `effects`: what the change would do. `file`: the command's argument.
+    static func confirm(_ omitted: [String], effects: [String], file: String) throws(CommandFailure) {
+        for line in effects + omitted.map({ "The file leaves out \($0)." }) { Output.complain(VisibleText.escaping(line) + "\n") }
+        // The file has used up standard input, so the answer comes from the terminal that shows the question.
+        if file == "-", ProgramEnvironment.isTerminal(2) { dup2(2, 0) }
+        if ProgramEnvironment.isTerminal(0), ProgramEnvironment.isTerminal(2) {
+            Output.complain("Go on? [y/N] ")
+            if ["y", "yes"].contains(readLine()?.lowercased()) { return }
+        }
+        throw CommandFailure("piko: nothing has changed; add to the file what it leaves out, or confirm the removal with --yes")
+    }
+}
