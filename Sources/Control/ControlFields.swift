@@ -18,6 +18,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case link = 4
     /// In `move`: the client has sent only its TLS ClientHello. 0: the receiver may send it back; 1: it must serve it.
     case steered = 5
+    /// In `moveData`, without a value: the connection has offered `visitor/1`.
+    case namesVisitors = 60
     /// In `agentLeft`: the message only carries this notice about the endpoint's agents.
     case agentNotice = 33
     /// In `agentLeft`: the message only names a node that the sender could not reach.

@@ -110,6 +110,8 @@ public struct Upgraded {
     /// The server's numbers for its node and for the session, which the agent uses in calls. Nil if the server states none.
     public var nodeMark: UInt64?
     public var sessionNumber: UInt64?
+    /// Marks the node's statements about visitors on this connection (`Direct.visitor`).
+    package var visitorKey: [UInt8]?
     /// The answer to `x-piko-offer`. Nil if the server doesn't know that header.
     public var offer: String?
     /// Set if the server takes calls in the session: the seconds until the token ends it, or 0 for never.
@@ -328,6 +330,9 @@ public final class UpgradeClient: ChannelDelegate {
         for field in head.fields where equalsIgnoringCase(bytes, field.name, "x-piko-needs-token") { result.clientsNeedToken = true }
         for field in head.fields where field.value.count <= 9 && equalsIgnoringCase(bytes, field.name, "x-piko-other-tunnels") {
             result.otherTunnels = Int(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)) ?? 0
+        }
+        for field in head.fields where field.value.count == 32 && equalsIgnoringCase(bytes, field.name, "x-piko-visitor-key") {
+            result.visitorKey = [UInt8](copying: bytes.extracting(field.value))
         }
         result.nodeTag = head.number(named: "x-piko-node-tag", in: bytes)
         result.nodeMark = head.number(named: "x-piko-node-mark", in: bytes)

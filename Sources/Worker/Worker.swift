@@ -267,8 +267,8 @@ extension Worker: SiblingReceiver {
         connections.adopt(descriptor, arrival, input: input)
     }
 
-    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests) {
-        data.take(stream, endpoint: endpoint, agent: agent, isUsed: isUsed, token: token)
+    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests, namesVisitors: Bool) {
+        data.take(stream, endpoint: endpoint, agent: agent, isUsed: isUsed, token: token, namesVisitors: namesVisitors)
     }
 
     func hasRoom(for endpoint: String) -> Bool { !admission.isDraining && data.hasRoom(routes.endpoint(named: endpoint)) }

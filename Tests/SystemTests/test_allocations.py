@@ -51,13 +51,13 @@ def test_datagrams_allocate_nothing(new_node, real_agent, echo, counting, monkey
     assert min(map(sum, counts)) < 2, f"allocations of the worker and the agent per 100 datagrams: {counts}"
 
 
-@pytest.mark.parametrize("method, body", [("GET", b""), ("POST", b"x" * 100)])
-def test_kept_connection_allocates_nothing(new_node, real_agent, service, counting, endpoint, host, transport, method, body, monkeypatch):
+@pytest.mark.parametrize("method, body, flags", [("GET", b"", []), ("POST", b"x" * 100, []), ("GET", b"", ["--trusted-proxies", "none"])])
+def test_kept_connection_allocates_nothing(new_node, real_agent, service, counting, endpoint, host, transport, method, body, flags, monkeypatch):
     if transport == "mux" and method == "POST":
         pytest.skip("what may not be repeated takes a fresh stream of the session")
     monkeypatch.setattr(programs, "BIN", Path(RELEASE))
     environment, read = counting
-    node = new_node(workers=1, arguments=["--proxy.access-log.disable"], environment=environment)
+    node = new_node(workers=1, arguments=["--proxy.access-log.disable", *flags], environment=environment)
     real_agent(node.upstream, "http", endpoint, service(agents.Recorder(body=b"small")).port, "--access-log.disable")
     (worker,) = node.workers()
     assert "piko-worker" in command_of(worker)

@@ -1,7 +1,7 @@
 // What the server says about a request for the choice of a pod: `x-piko-credential: balance ADDRESS sticky|any`. No I/O.
 //
-// The server drops a visitor's copy of the field. It has no key, and a client with a TCP stream can write any head. So the hint may only
-// choose among the addresses of one backend, and must never admit anyone.
+// The server drops a visitor's copy of the field. No key is checked here, and a client with a TCP stream can write any head.
+// So the hint may only choose among the addresses of one backend, and must never admit anyone.
 
 internal import PikoBase
 internal import PikoMemory

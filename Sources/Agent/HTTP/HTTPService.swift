@@ -34,7 +34,7 @@ struct HTTPServiceSettings {
     /// The service's own host and port, which the visitor's `Host` replaces in redirects and cookies.
     var serviceAddress = ""
     var isLoopback = false
-    var forwardedFor = ForwardedFor.server
+    var forwardedFor = ForwardedFor.auto
     /// Set with `host_header: rewrite`.
     var origin: OriginRewrite?
     /// Whether `host_header: rewrite` could help this service.
@@ -88,6 +88,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
     override var saysUnreached: Bool { true }
     override var isHTTP: Bool { true }
     override var carriesGRPC: Bool { true }
+    override var namesVisitors: Bool { settings.forwardedFor == .auto }
 
     init(
         endpoint: String, loop: Loop, dialer: Dialer, tls: TLSTarget? = nil, settings: HTTPServiceSettings, metrics: EndpointMetrics,
@@ -343,6 +344,10 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var capture: Capture?
     /// The current request's visitor, with `forwarded_for: visitor`.
     private var visitor: IPAddress?
+    /// The same with `forwarded_for: auto`.
+    private var forwarded = ForwardedVisitor()
+    /// The `visitorKey` of `owner`, with `forwarded_for: auto`.
+    private let visitorKey: [UInt8]?
     /// The secret link that admitted the current request.
     private var link: LinkGate?
     /// Why the service is unreachable, while the answer waits for the rest of an inspected body.
@@ -367,6 +372,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         listener = service
         self.service = service
         owner = stream.owner
+        visitorKey = service.namesVisitors ? stream.owner.visitorKey : nil
         log = AccessLogRecord()
         let channel = stream.channel
         let host = Array(stream.owner.peerHost.utf8)
@@ -380,8 +386,10 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     override func requestArrived() {
         log.isWanted = !service.settings.accessLog.isDisabled && service.watch?.screen == nil
         if listener.settings.forwardedFor == .visitor { findVisitor() }
+        if let visitorKey { nameVisitor(key: visitorKey) }
         capture = service.watch?.requestBegan(on: self)
         capture?.visitor = visitor
+        capture?.visitorKey = visitorKey
         service.metrics.requestStarted()
         let tookDetour = head.hasNamedOptions && withHeadBytes { Direct.names(head, $0, .connection, Direct.detourOption) }
         if tookDetour { owner.exchangeBeganAfterDetour() } else { owner.exchangeBegan() }
@@ -427,11 +435,32 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         clientHost = visitor == nil ? Array(owner.peerHost.utf8) : []
     }
 
+    private func nameVisitor(key: [UInt8]) {
+        let isStated = withHeadBytes { bytes in
+            guard let range = ForwardedVisitor.find(head, bytes, key: key) else { return false }
+            let address = bytes.extracting(range)
+            if !isLastVisitor(address) { forwarded.name(address, host: &clientHost) }
+            return true
+        }
+        if isStated {
+            ExchangeRules.set(self, ownFields: forwarded.realIPField)
+        } else if !forwarded.realIPField.isEmpty {
+            forwarded = ForwardedVisitor()
+            clientHost = Array(owner.peerHost.utf8)
+        }
+    }
+
+    private func isLastVisitor(_ address: Span<UInt8>) -> Bool {
+        let host = clientHost
+        return forwarded.isKnown(address, host: host.span)
+    }
+
     private func serve() {
         var edits = listener.settings.origin.flatMap { origin in withHeadBytes { origin.edits(head, $0) } }
         if listener.settings.link != nil { edits = withHeadBytes { [edits] in LinkCookie.removing(head, $0, besides: edits) } }
         if let gate = service.settings.gate { edits = withHeadBytes { [edits] in gate.removingKeys(head, $0, besides: edits) } }
         if let visitor { edits = VisitorAddress.edits(naming: visitor, head, besides: edits) }
+        if head.contains(.xRealIP), !forwarded.realIPField.isEmpty { edits = ForwardedVisitor.removingRealIP(head, besides: edits) }
         if edits != nil { ExchangeRules.edit(self, edits) }
         if let routes = listener.routes { return follow(routes) }
         sendToService()

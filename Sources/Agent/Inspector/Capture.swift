@@ -49,10 +49,12 @@ final class Capture: ExchangeTap {
     var unixNanoseconds: UInt64 = 0
     var request: CapturedMessage = CapturedMessage()
     var response: CapturedMessage = CapturedMessage()
-    /// The server's address, which the agent appends to X-Forwarded-For.
+    /// The address that the agent has appended to X-Forwarded-For.
     var server: [UInt8] = []
     /// Set with `forwarded_for: visitor`.
     var visitor: IPAddress?
+    /// With it, a replay names the same visitor.
+    var visitorKey: [UInt8]?
     /// Zero until there is a response.
     var status: Int = 0
     /// Nil while the request runs.

@@ -108,7 +108,7 @@ final class InspectorAPI {
         guard replayCount < Self.replaysMax else { throw APIError(429, "\(Self.replaysMax) replays are running; wait for one to finish") }
         replayCount += 1
         let replayID: Int = store.nextID
-        Replay(server: original.server) { self.replayCount -= 1 }.send(bytes, to: service, loop: loop)
+        Replay(of: original) { self.replayCount -= 1 }.send(bytes, to: service, loop: loop)
         store[replayID]?.replayOf = original.id
         return replayID
     }

@@ -10,12 +10,14 @@ final class Replay: Channel, StreamOwner {
     private static let timeMax: Duration = .seconds(60)
 
     let peerHost: String
+    let visitorKey: [UInt8]?
     let isRetired: Bool = false
     private let finished: () -> Void
     private var timer: CallbackTimer?
 
-    init(server: [UInt8], finished: @escaping () -> Void) {
-        peerHost = String(decoding: server, as: UTF8.self)
+    init(of original: Capture, finished: @escaping () -> Void) {
+        peerHost = String(decoding: original.server, as: UTF8.self)
+        visitorKey = original.visitorKey
         self.finished = finished
     }
 

@@ -249,7 +249,7 @@ public struct ListenerConfig: Equatable, Sendable {
     public var isZeroCopy = false
     /// The `Host` that an HTTP service gets; empty: as it came; `hostOfService`: the service's own address.
     public var hostHeader = ""
-    public var forwardedFor = ForwardedFor.server
+    public var forwardedFor = ForwardedFor.auto
 
     public var health = HealthConfig()
     public var basicAuth = BasicAuthConfig()
@@ -370,7 +370,7 @@ public struct ListenerConfig: Equatable, Sendable {
         if self.protocol == .http && proxyProtocol != .off {
             throw ConfigError("\(path).proxy_protocol: applies only to TCP listeners; HTTP services get X-Forwarded-For")
         }
-        if self.protocol != .http, forwardedFor != .server {
+        if self.protocol != .http, forwardedFor == .visitor {
             throw ConfigError("\(path).forwarded_for: applies only to HTTP listeners; a TCP service can use proxy_protocol")
         }
         if isZeroCopy, self.protocol == .http || self.protocol == .udp {

@@ -2,11 +2,12 @@
 
 /// The last address in the X-Forwarded-For header that a service gets.
 public enum ForwardedFor: String, Sendable, SettingWord {
-    case server, visitor
+    case auto, server, visitor
 
     static let help = """
-        HTTP only: whose address ends X-Forwarded-For. server appends the server's address to the list. visitor sends only the \
-        visitor's address, for services that trust only the agent as their proxy.
+        HTTP only: whose address ends X-Forwarded-For. auto appends the visitor's address and sets X-Real-IP, if the server has a \
+        domain or trusted_proxies. server appends the server's address. visitor sends only the visitor's address, and refuses TCP \
+        streams.
         """
 }
 

@@ -28,6 +28,8 @@ struct Exchange: ~Copyable {
     var tap: ExchangeTap?
     /// What the endpoint's rules change (`ExchangeRules`).
     var edits: FieldEdits?
+    /// Field lines of ours for an agent or a service. They cost less than `edits`.
+    var ownFields: [UInt8] = []
     var ownTimeout: Duration?
     /// Set if the request waits, or has waited, for its whole body.
     var held: HeldBody?

@@ -10,6 +10,9 @@ public enum ExchangeRules {
     /// The edits apply when the request is next sent on. Its head stays as it came, so it can still move to another worker.
     public static func edit(_ connection: HTTPConnection, _ edits: FieldEdits?) { connection.exchange.edits = edits }
 
+    /// Sets the lines that the request gains when it is next sent to an agent or a service.
+    public static func set(_ connection: HTTPConnection, ownFields: [UInt8]) { connection.exchange.ownFields = ownFields }
+
     /// Whether the request gets the `AdmissionMark` when it is next sent on.
     public static func mark(_ connection: HTTPConnection, isAdmitted: Bool) { connection.exchange.isAdmitted = isAdmitted }
 

@@ -83,7 +83,7 @@ extension HTTPConnection {
         switch exchange.passage {
         case .service, .serviceAfterNode:
             rewrite.client = exchange.passage == .service ? clientHost : []
-            rewrite.forward = settings.marksForwarded
+            (rewrite.forward, rewrite.fields) = (settings.marksForwarded, exchange.ownFields)
         case .sibling(let fields):
             rewrite.keepsAuthorization = true
             rewrite.keepsEndpoint = true

@@ -19,6 +19,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     }
 
     let peerHost: String
+    let visitorKey: [UInt8]?
     private let pool: DataPool
     private var channel: Channel
     private let mayLeaveTLS: Bool
@@ -45,6 +46,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
         server = connection.server
         mayLeaveTLS = pool.service.isZeroCopy && connection.upgraded.permitsZeroCopy && channel is TLSChannel
         peerHost = connection.peer?.host ?? ""
+        visitorKey = connection.upgraded.visitorKey
         self.pool = pool
         channel.timeoutCause = .tunnelLost
         input.append(leftover.span)

@@ -233,6 +233,7 @@ final class DataPool {
         let level = level
         var offers = ["\(Direct.redial)"]
         if level == .busy || isInNeed { offers.append("\(level == .busy ? Direct.shortcut : Direct.needed)") }
+        if service.namesVisitors { offers.append("\(Direct.visitor)") }
         target.fields.append("x-piko-transport: \(offers.joined(separator: ", "))")
         target.raw = Direct.dataProtocol
         target.offersWebSocket = false

@@ -12,6 +12,8 @@ package protocol DrainableConnection: AnyObject {
 package protocol StreamOwner: AnyObject {
     /// The server's address as text, for X-Forwarded-For.
     var peerHost: String { get }
+    /// Marks the server's statements about visitors. Nil if it has given none.
+    var visitorKey: [UInt8]? { get }
     /// Whether no new exchange should begin.
     var isRetired: Bool { get }
     /// A connection serves a stream, and is to be told when the owner retires.

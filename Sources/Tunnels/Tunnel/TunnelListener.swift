@@ -532,6 +532,7 @@ package final class TunnelListener {
             (pool != nil ? ["\(Direct.transport)"] : []) + (service.needsClients ? ["\(Direct.preambles)"] : [])
             + (service.saysUnreached ? ["\(Direct.unreached)"] : []) + ["\(Direct.health)"] + (isHealthy ? [] : ["\(Direct.unhealthy)"])
         if service.carriesGRPC { offers.append("\(GRPC.offer)") }
+        if service.namesVisitors { offers.append("\(Direct.visitor)") }
         target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))", "x-piko-listener: \(String(id, radix: 16))"]
         if let claims { target.fields.append(claims.field) }
         if !siblings().isEmpty { target.fields.append("x-piko-avoid: \(([0] + takenNodes).map(String.init).joined(separator: ","))") }

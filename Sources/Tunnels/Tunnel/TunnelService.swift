@@ -48,6 +48,8 @@ open class TunnelService {
     open var isHTTP: Bool { false }
     /// Whether it speaks HTTP/2 with gRPC services.
     open var carriesGRPC: Bool { false }
+    /// Whether it wants the server to state each request's visitor.
+    open var namesVisitors: Bool { false }
 
     /// How many other tunnels served the endpoint when this service's latest tunnel connected.
     package final var otherTunnels = 0

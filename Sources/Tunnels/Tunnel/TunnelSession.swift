@@ -24,6 +24,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     /// The server's address as text, for X-Forwarded-For.
     let peerHost: String
+    let visitorKey: [UInt8]?
     /// Whether every stream begins with who its client is.
     let hasPreambles: Bool
     private let isOriginal: Bool
@@ -66,6 +67,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         isOriginal = connection.upgraded.isOriginal
         self.loop = loop
         peerHost = connection.peer?.host ?? ""
+        visitorKey = connection.upgraded.visitorKey
         hasSmallSegments = connection.server.tuning.segmentBytesMax != nil
         way = NetworkWay(local: connection.local, peer: connection.peer)
         socket = connection.socket

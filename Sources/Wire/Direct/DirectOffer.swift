@@ -23,6 +23,9 @@ public enum Direct {
     /// In `x-piko-transport`, of a data connection: the agent dials again if it is asked to.
     /// In its 101: the node would not use the connection, and closes it.
     public static let redial: StaticString = "redial/1"
+    /// In `x-piko-transport`, of a session or a data connection: the agent names each visitor to its service.
+    /// The 101 has `x-piko-visitor-key`.
+    public static let visitor: StaticString = "visitor/1"
     /// In `Connection`, of a request in the session: it came through another worker or node.
     public static let detourOption: StaticString = "piko-detour"
     /// In `x-piko-transport`, of a 101: streams may leave TLS.

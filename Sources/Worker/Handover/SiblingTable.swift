@@ -15,7 +15,7 @@ protocol SiblingReceiver: AnyObject {
     /// A channel of a link, with a relayed request.
     func serve(_ channel: LinkChannel, _ arrival: Arrival)
     /// A data connection.
-    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests)
+    func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests, namesVisitors: Bool)
     /// Whether a data connection of the endpoint is taken.
     func hasRoom(for endpoint: String) -> Bool
     /// An agent's session.
@@ -175,10 +175,13 @@ final class SiblingTable {
 
     /// Gives the sibling an idle data connection, which is closed when it can't be sent.
     func moveData(
-        _ descriptor: consuming OwnedDescriptor, to sibling: UInt32, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests
+        _ descriptor: consuming OwnedDescriptor, to sibling: UInt32, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenDigests,
+        namesVisitors: Bool
     ) {
         guard let link = links[sibling] else { return }
-        encode(.moveData(endpoint: endpoint, agent: agent, isUsed: isUsed, token: token), for: link)
+        var fields = ControlFields()
+        if namesVisitors { fields.set(.namesVisitors, bytes: []) }
+        encode(.moveData(endpoint: endpoint, agent: agent, isUsed: isUsed, token: token), fields: fields, for: link)
         if send(link, [descriptor.take()]) { telemetry.dataConnectionMoved() }
     }
 
@@ -322,7 +325,8 @@ private final class SiblingLink: MessageDelegate {
             take(Arrival(listener: .proxy, peer: client, steered: (step, sibling)), moved, &descriptors)
         case .move(let listener, let client, let moves, let moved):
             take(Arrival(listener: listener, peer: client, moves: moves, sibling: sibling), moved, &descriptors)
-        case .moveData(let endpoint, let agent, let isUsed, let token): takeData(endpoint, agent, isUsed, token, &descriptors)
+        case .moveData(let endpoint, let agent, let isUsed, let token):
+            takeData(endpoint, agent, isUsed, token, namesVisitors: fields.has(.namesVisitors), &descriptors)
         case .agentLeft where fields.bytes(.agentNotice) != nil:
             let text = Substring(decoding: fields.bytes(.agentNotice) ?? [], as: UTF8.self)
             if let notice = AgentNotice(text: text) { table.receiver.take(notice) }
@@ -340,14 +344,15 @@ private final class SiblingLink: MessageDelegate {
     }
 
     private func takeData(
-        _ endpoint: String, _ agent: [UInt8], _ isUsed: Bool, _ token: TokenDigests, _ descriptors: inout DescriptorList
+        _ endpoint: String, _ agent: [UInt8], _ isUsed: Bool, _ token: TokenDigests, namesVisitors: Bool,
+        _ descriptors: inout DescriptorList
     ) {
         guard let descriptor = descriptors.take(.streamSocket) else {
             table.telemetry.controlMessageRefused()
             return
         }
         guard table.receiver.hasRoom(for: endpoint), let stream = try? Stream(table.loop, adopting: descriptor) else { return }
-        table.receiver.take(stream, endpoint: endpoint, agent: agent, isUsed: isUsed, token: token)
+        table.receiver.take(stream, endpoint: endpoint, agent: agent, isUsed: isUsed, token: token, namesVisitors: namesVisitors)
     }
 
     private func takeBridges(_ handover: UInt64, _ descriptors: inout DescriptorList) {

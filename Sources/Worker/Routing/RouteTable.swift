@@ -66,6 +66,10 @@ final class Endpoint {
     /// Cached by `VisitorRules`.
     var policy: EndpointPolicy?
     var visitorKey: String?
+    /// Cached by `ClientField`.
+    var clientLine: [UInt8] = []
+    /// Whether its latest data connection has offered `Direct.visitor`.
+    var dataNamesVisitors = false
     /// Cached by `UserDirectory`.
     var user: (version: Int, quotas: OwnerQuotas?, mark: OwnerTag?) = (0, nil, nil)
     private var turn = 0

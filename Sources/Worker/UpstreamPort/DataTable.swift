@@ -59,7 +59,7 @@ final class DataTable {
     /// Takes over a data connection of the endpoint: its upgrade is done, or a sibling gave it. `limit`: when the agent's token ends.
     func adopt(
         _ channel: Channel, endpoint: Endpoint, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenDigests,
-        purpose: DataPurpose = DataPurpose()
+        purpose: DataPurpose = DataPurpose(), namesVisitors: Bool
     ) {
         guard !hasLeft(agent) else {
             telemetry.connectionClosed(.upstream)
@@ -69,6 +69,7 @@ final class DataTable {
         entrances.lease(channel, .upstream)
         if !review.isScheduled { review.schedule(after: DataKeepAlive.reviewInterval) }
         let current = routes.endpoint(named: endpoint.name)
+        current.dataNamesVisitors = namesVisitors
         let isNewPool = current.data == nil
         pool(of: current).add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token, purpose: purpose)
         if isNewPool { current.agentMayBeBack() }
@@ -145,12 +146,14 @@ final class DataTable {
     /// Gives an idle connection to the sibling.
     func give(_ connection: DataUpstream, of endpoint: Endpoint, to sibling: UInt32, token: TokenDigests) {
         let (agent, isUsed, name) = (connection.agent, connection.isReused, endpoint.name)
+        let namesVisitors = endpoint.dataNamesVisitors
         DataGift.send(connection.takeChannel()) { [self] descriptor in
             // Meanwhile the sibling may have been told that nothing comes any more.
             if let target = siblings.isLinked(sibling) ? sibling : handover.next() {
-                siblings.moveData(descriptor, to: target, endpoint: name, agent: agent, isUsed: isUsed, token: token)
+                siblings.moveData(
+                    descriptor, to: target, endpoint: name, agent: agent, isUsed: isUsed, token: token, namesVisitors: namesVisitors)
             } else if let kept = try? Stream(loop, adopting: descriptor) {
-                take(kept, endpoint: name, agent: agent, isUsed: isUsed, token: token)
+                take(kept, endpoint: name, agent: agent, isUsed: isUsed, token: token, namesVisitors: namesVisitors)
             }
         }
     }
@@ -171,9 +174,9 @@ final class DataTable {
     }
 
     /// A connection that another worker gave.
-    func take(_ stream: Stream, endpoint name: String, agent: [UInt8], isUsed: Bool, token: TokenDigests) {
+    func take(_ stream: Stream, endpoint name: String, agent: [UInt8], isUsed: Bool, token: TokenDigests, namesVisitors: Bool) {
         telemetry.connectionOpened(.upstream, isMoved: true)
-        adopt(stream, endpoint: routes.endpoint(named: name), agent: agent, isUsed: isUsed, token: token)
+        adopt(stream, endpoint: routes.endpoint(named: name), agent: agent, isUsed: isUsed, token: token, namesVisitors: namesVisitors)
     }
 
     /// Gives what waits to the workers that follow, when this one retires.

@@ -261,6 +261,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             answer.append("x-piko-calls: \(tunnel.secondsLeft)\r\n")
         }
         if tunnel.origin.isOurs { answer.append("\(nodeMarkField)x-piko-session-number: \(tunnel.number)\r\n") }
+        if offers(Direct.visitor) { answer.append(visitorKeyField(tunnel.endpoint)) }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }
         answer.append("\r\n")
         let lost = lostSession(of: tunnel.endpoint)
@@ -283,6 +284,10 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     }
 
     private var nodeMarkField: String { "x-piko-node-mark: \(port.tunnels.streams.courier.ownNode)\r\n" }
+
+    private func visitorKeyField(_ endpoint: Endpoint) -> String {
+        "x-piko-visitor-key: \(port.authentications.visitors.agentKey(of: endpoint))\r\n"
+    }
 
     /// The session that the agent had before and lost, if it says so. It can't say go-away for it any more, so its data connections end here.
     private func lostSession(of endpoint: Endpoint) -> [UInt8]? {
@@ -347,6 +352,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         RawUpgrade.writeAcceptance(Direct.dataProtocol, into: &answer)
         writeCredential(credential.agent, endpoint, limit: credential.limit, token: credential.token, into: &answer)
         answer.append(nodeMarkField)
+        let namesVisitors = offers(Direct.visitor)
+        if namesVisitors { answer.append(visitorKeyField(endpoint)) }
         let mayLeaveTLS = offersZeroCopy && (self.channel as? TLSChannel)?.facts?.agreedOnZeroCopy == true
         if mayLeaveTLS {
             let isHome = endpoint.hasSession(of: credential.agent)
@@ -368,7 +375,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         channel.write(answer.span)
         port.data.adopt(
             channel, endpoint: endpoint, agent: credential.agent, isUsed: false, limit: credential.limit, token: credential.token,
-            purpose: purpose)
+            purpose: purpose, namesVisitors: namesVisitors)
     }
 
     private func offers(_ element: StaticString) -> Bool { withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, element) } }

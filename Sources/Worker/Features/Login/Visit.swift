@@ -46,16 +46,18 @@ final class Visit {
 
     /// Prepares the request for an agent. Only this last step names the visitor in headers.
     static func prepareForAgent(_ client: ProxyConnection) {
-        let forListener = BalancingField.line(forAgentOf: client) + hidingField(forAgentOf: client) + RoutePrefix.line(forAgentOf: client)
-        let statement = statement(client) + forListener
+        let traits = client.router.route.servedBy?.traits ?? []
+        ExchangeRules.set(client, ownFields: traits.checksVisitors ? statement(client) : ClientField.line(for: client, traits))
+        let forListener = hidingField(forAgentOf: client) + RoutePrefix.line(forAgentOf: client)
         guard let visit = client.request.visit else {
+            if forListener.isEmpty { return edit(client, nil) }
             var edits = FieldEdits()
-            edits.identity = statement
-            return edit(client, statement.isEmpty ? nil : edits)
+            edits.identity = forListener
+            return edit(client, edits)
         }
         var edits = visit.allEdits(for: client)
         let lines = visit.visitor?.lines ?? []
-        edits.identity = statement.isEmpty ? lines : lines + statement
+        edits.identity = forListener.isEmpty ? lines : lines + forListener
         edit(client, edits)
     }
 
@@ -104,7 +106,7 @@ final class Visit {
     /// Tells an agent with rules of its own who the visitor is: `visitor KEY ADDRESS SUBJECT EMAIL DOMAIN -`. Without it, the agent refuses.
     private static func statement(_ client: ProxyConnection) -> [UInt8] {
         let port = client.port
-        guard client.router.route.servedBy?.traits.checksVisitors == true, let endpoint = client.request.target.endpoint else { return [] }
+        guard let endpoint = client.request.target.endpoint else { return [] }
         // Without a cluster key, anybody at a node's address could name any client.
         guard client.request.origin.hop == .none || client.request.origin.isNode && port.hopProof.isKeyed else { return [] }
         let (address, visitor) = (client.request.visit?.address ?? client.clientAddress.ip, client.request.visit?.visitor)
