@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from clusters import status
 from peer import http1
 from peer.hello import SSL_REQUEST, client_hello
 from peer.http1 import wait_until
@@ -161,3 +162,14 @@ def test_a_node_of_the_previous_release_takes_part(site):
             assert site.cancel(near, "sni", source) == site.cancel(old, "sni", source) == []
         for node in near, old:
             wait_until(lambda node=node: site.cancel(node, "sni", source) == ["db.bob.test"], 30 * SLOW, "one owner again")
+
+
+def test_it_is_delivered_while_a_node_is_dead(site):
+    near, far = site.nodes
+    source = "127.0.1.1"
+    with site.connect(near, "sni", "db.bob.test", source):
+        far.kill()
+        wait_until(lambda: "unreachable" in str(status(near, "cluster/nodes")), 30 * SLOW, "the node's loss")
+        assert site.cancel(near, "sni", source) == ["db.bob.test"]
+        with site.connect(near, "sni", "db.ada.test", source):
+            assert site.cancel(near, "sni", source) == []

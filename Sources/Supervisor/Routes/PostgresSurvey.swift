@@ -1,6 +1,7 @@
-// Finds the endpoints to which an address has PostgreSQL connections, at all nodes. A worker needs them to deliver a cancel request.
+// Finds the endpoints to which an address has PostgreSQL connections, at all live nodes. A worker needs them to deliver a cancel request.
 //
-// A missed connection could send its secret key to another owner. So an answer is never partial, and never older than its question.
+// A missed connection could send its secret key to another owner. So every live node must answer, and no answer is older than its question.
+// An unreachable node is not asked: it is usually dead, and waiting for it would let every cancelled statement run on.
 
 import PikoBase
 import PikoControl
@@ -60,8 +61,6 @@ final class PostgresSurvey {
 
     private func survey(_ client: PostgresClient, _ done: @escaping (Endpoints) -> Void) {
         let roster = parts.records.roster
-        // A node that is cut off from this one may still have clients.
-        if let node = roster.ids(.unreachable).first { return done(.failure(.failed("node \(node) is unreachable"))) }
         let own = parts.records.nodeID
         let ask = { [unowned self] (node: String, answered: @escaping (Endpoints) -> Void) -> Void in
             if node == own { return askWorkers(client.question, answered) }
