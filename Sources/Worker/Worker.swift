@@ -179,6 +179,7 @@ final class Worker {
         // `infer_tenant` may have changed.
         routes.forgetSearches()
         ports.proxy.config = config.proxy
+        ports.proxy.removedPorts.configure(config.proxy.ports, proxyPort: config.proxy.bindAddress.port)
         ports.upstream.credentials = DataCredentials(setup)
         let hopProof = HopProof(keys: setup.clusterKeys, nodeID: setup.nodeID)
         ports.proxy.hopProof = hopProof
@@ -194,6 +195,7 @@ final class Worker {
 
     private func accessChanged() {
         disconnector.recheck(ports.proxy)
+        ports.proxy.endClientsOfRemovedPorts()
         udp.configurationChanged()
     }
 

@@ -16,6 +16,7 @@ import PikoWire
 final class ProxyPort: Port {
     let context: HTTPContext
     var config: ServerConfig.Proxy
+    var removedPorts: RemovedPorts
     let telemetry: WorkerTelemetry
     let admission: Admission
     let entrances: Entrances
@@ -52,6 +53,7 @@ final class ProxyPort: Port {
     ) {
         self.context = context
         self.config = config
+        removedPorts = RemovedPorts(config.ports)
         self.telemetry = telemetry
         self.admission = admission
         self.entrances = entrances

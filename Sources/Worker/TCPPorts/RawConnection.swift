@@ -76,6 +76,8 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         request.localPort = client.channel.local?.port ?? 0
         port.overload.memory.expectUpload(from: client.channel, to: request.target.endpoint)
         do throws(HTTPError) {
+            // The client may have delayed its TLS handshake past a reload.
+            if port.hasLostPort(request) { throw ProxyPort.portRemoved }
             if let pause = pace?.pause, pause > TenantPace.pauseMax {
                 throw HTTPError(status: 429, reason: "too many bytes", cause: .byteLimit)
             }
