@@ -29,6 +29,8 @@ import Testing
     static let messages: [(HandoverMessage, String)] = [
         (.started(version: "0.1.0"), "started 0.1.0"), (.ready, "ready"), (.failed("no such port: 1"), "failed no such port: 1"),
         (.takeOver, "take-over"), (.giveUp, "give-up"), (.call(listener: 7, "{ }"), "call 7 { }"), (.nodeGone(9), "node-gone 9"),
+        (.listeners(index: 0, count: 2, " 61 -\n"), "listeners 0 2  61 -\n"), (.listeners(index: 0, count: 1, ""), "listeners 0 1 "),
+        (.earlierProcess, "earlier-process"),
     ]
 
     @Test(arguments: messages) func message(message: HandoverMessage, text: String) {

@@ -58,6 +58,10 @@ enum HandoverMessage: Equatable {
     case nodeGone(UInt64)
     /// From a new process that an update has started: it has been kept, or has handed over itself.
     case trialOver
+    /// From the new process: a part of its `ServedListeners`.
+    case listeners(index: Int, count: Int, String)
+    /// From the old process, with a descriptor: the socket to a process that it has replaced itself.
+    case earlierProcess
 
     /// A reason that is longer is cut.
     static let reasonCharactersMax = 1_000
@@ -72,6 +76,8 @@ enum HandoverMessage: Equatable {
         case .call(let listener, let call): "call \(listener) \(call)"
         case .nodeGone(let node): "node-gone \(node)"
         case .trialOver: "trial-over"
+        case .listeners(let index, let count, let part): "listeners \(index) \(count) \(part)"
+        case .earlierProcess: "earlier-process"
         }
     }
 
@@ -84,6 +90,11 @@ enum HandoverMessage: Equatable {
         case "take-over": self = .takeOver
         case "give-up": self = .giveUp
         case "trial-over": self = .trialOver
+        case "earlier-process": self = .earlierProcess
+        case "listeners":
+            let parts = text.split(separator: " ", maxSplits: 3, omittingEmptySubsequences: false).map(String.init)
+            guard parts.count == 4, let index = Int(parts[1]), let count = Int(parts[2]) else { return nil }
+            self = .listeners(index: index, count: count, parts[3])
         case "call":
             let parts = text.split(separator: " ", maxSplits: 2).map(String.init)
             guard parts.count == 3, let listener = UInt64(parts[1]) else { return nil }

@@ -1,5 +1,6 @@
 // Lets listeners outlast reloads and upgrades: a successor keeps the listener's ID, and speaks to the server for the old tunnels.
-// After an upgrade, the two processes keep their handover socket for that.
+// After an upgrade, the two processes keep their handover socket for that. Over it, the old one also learns which listeners
+// remain, and with which guards.
 
 internal import PikoCrypto
 internal import PikoTunnels
@@ -8,8 +9,15 @@ internal import PikoTunnels
 final class AgentHandover: ListenerHandover {
     private unowned let listeners: ListenerSet
     var isShuttingDown = false
-    var predecessor: Predecessor? { didSet { predecessor?.succession = self } }
-    var successor: Successor? { didSet { successor?.succession = self } }
+    /// The replaced processes that still run.
+    private(set) var predecessors: [Predecessor] = []
+    var successor: Successor? {
+        didSet {
+            guard let successor else { return }
+            successor.succession = self
+            for predecessor in predecessors { predecessor.leave(to: successor) }
+        }
+    }
 
     init(_ listeners: ListenerSet) { self.listeners = listeners }
 
@@ -24,6 +32,28 @@ final class AgentHandover: ListenerHandover {
         }
     }
 
+    func add(_ predecessor: Predecessor) {
+        guard predecessor.pid != nil else { return }
+        predecessor.succession = self
+        predecessors.append(predecessor)
+        if let successor { return predecessor.leave(to: successor) }
+        listenersChanged()
+    }
+
+    func remove(_ predecessor: Predecessor) {
+        predecessors.removeAll { $0 === predecessor }
+        listeners.tellIfFinished()
+    }
+
+    func listenersChanged() {
+        guard !predecessors.isEmpty, let served = listeners.served else { return }
+        for message in served.messages { tellPredecessors(message) }
+    }
+
+    func tellPredecessors(_ message: HandoverMessage) {
+        for predecessor in predecessors { predecessor.send(message) }
+    }
+
     func pass(call: [UInt8], to listener: UInt64) {
         if let successor { return successor.send(.call(listener: listener, String(decoding: call, as: UTF8.self))) }
         let groups = listeners.servingGroups
@@ -33,7 +63,7 @@ final class AgentHandover: ListenerHandover {
     }
 
     func announce(goneNode: UInt64) {
-        predecessor?.send(.nodeGone(goneNode))
+        tellPredecessors(.nodeGone(goneNode))
         for group in listeners.leavingGroups { group.cutStreams(at: goneNode) }
     }
 }

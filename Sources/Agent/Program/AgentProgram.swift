@@ -286,7 +286,7 @@ final class AgentProgram: UpdateHost {
 
     /// The process before leaves: from now on this one speaks for the service.
     private func takeOver() {
-        listeners.succession.predecessor = predecessor.take()
+        if let predecessor = predecessor.take() { listeners.succession.add(predecessor) }
         isAnnounced = true
         services = ServiceManager(context.loop, serviceSettings)
         guard machine.isServing else {
@@ -340,6 +340,8 @@ final class AgentProgram: UpdateHost {
             services.stopping(status: "draining")
             control.stopping()
             for successor in successors where event == .terminate && !isReplaced { successor.giveUp() }
+            // The stop waits for the replaced processes, so none of them may wait for this one's trial.
+            releasePredecessor()
             drain(config.gracePeriod)
         case .end(let code, let cutting):
             end(code, cutting: cutting)
@@ -536,6 +538,7 @@ final class AgentProgram: UpdateHost {
             }
             successors.append(successor)
             successor.trialEnded = { [unowned self] in self.updater?.send(.trialOver) }
+            successor.listenersChanged = { [unowned self] in self.listeners.follow($0) }
             successor.ended = { [unowned self, unowned successor] status in
                 if self.isReplaced, self.successors.last === successor {
                     self.context.logger.warn(.main, "the new process ended") { $0.field("status", status.description) }
@@ -586,7 +589,7 @@ final class AgentProgram: UpdateHost {
 
     func signalSuccessor(_ number: Int32) { successors.last?.signal(number) }
 
-    func releasePredecessor() { listeners.succession.predecessor?.send(.trialOver) }
+    func releasePredecessor() { listeners.succession.tellPredecessors(.trialOver) }
 
     // MARK: The end
 
@@ -610,6 +613,7 @@ final class AgentProgram: UpdateHost {
         if cutting {
             context.logger.warn(.main, "closing the remaining connections")
             listeners.abandon()
+            if code == 0 { for earlier in listeners.succession.predecessors { earlier.cut() } }
         }
         metrics.close()
         observers.close()

@@ -143,6 +143,8 @@ final class ListenerSet {
     private var draining: [UInt64] = []
     private var drainingCount = 0
     private var isStopping = false
+    /// What the process that has replaced this one serves.
+    private var successorListeners: ServedListeners?
     /// Endpoints whose service did not answer last.
     private var unreachable: Set<String> = []
     private var network: NetworkWatch?
@@ -153,7 +155,7 @@ final class ListenerSet {
     private var holdTime = Duration.zero
     /// Called when a listener's connection came or went, or a first attempt failed.
     var changed: () -> Void = {}
-    /// Called when nothing is left after `stop`.
+    /// Called when nothing is left after `stop`, also of the replaced processes.
     var finished: () -> Void = {}
 
     /// The secret behind the listeners' IDs. An upgrade keeps it, and a restart doesn't.
@@ -176,6 +178,8 @@ final class ListenerSet {
     var watches: [ListenerWatch] { entries.map(\.watch) }
     var servingGroups: [TunnelGroup] { entries.map { $0.group } }
     var leavingGroups: [TunnelGroup] { leaving.values.map { $0.entry.group } }
+    /// Nil after `stop`.
+    var served: ServedListeners? { isStopping ? nil : ServedListeners(entries.map { ($0.endpoint, $0.guards) }) }
     var count: Int { entries.count }
     var connectedCount: Int { tally.connected }
     /// Whether each is connected or has failed to connect.
@@ -283,6 +287,23 @@ final class ListenerSet {
             leave(old[index], nil)
         }
         shortenDrains(for: fresh, removed: Set(plan.removed.map { old[$0].group.id }))
+        succession.listenersChanged()
+    }
+
+    /// Treats the listeners of the process that has replaced this one like those of a reload.
+    func follow(_ served: ServedListeners) {
+        successorListeners = served
+        guard isStopping else { return }
+        for one in leaving.values { limitIfWithdrawn(one) }
+    }
+
+    /// An upgrade must not prolong access that a reload has withdrawn, before or after it.
+    private func limitIfWithdrawn(_ one: Leaving) {
+        if let served = successorListeners {
+            if served.lacks(one.entry.endpoint) { one.isRemoved = true }
+            if served.isStricter(at: one.entry.endpoint, than: one.entry.guards) { one.isTooLax = true }
+        }
+        if one.isTooLax || one.isRemoved { limitDrain(of: one) }
     }
 
     /// Also covers the listeners that earlier reloads have replaced. They have their successor's ID.
@@ -308,8 +329,7 @@ final class ListenerSet {
             one.isHeld = false
             one.timer?.cancel()
             if !isReplaced { one.entry.group.announceStop() }
-            // An upgrade must not prolong access that a reload has withdrawn.
-            if one.isTooLax || one.isRemoved { limitDrain(of: one) }
+            limitIfWithdrawn(one)
             one.entry.stop()
         }
         tellIfFinished()
@@ -317,10 +337,12 @@ final class ListenerSet {
 
     /// Says what a slow shutdown waits for.
     private lazy var waitNotice = CallbackTimer(context.loop) { [weak self] in
-        guard let self, !leaving.isEmpty else { return }
+        guard let self, !leaving.isEmpty || !succession.predecessors.isEmpty else { return }
+        let replaced: [String] = succession.predecessors.compactMap { $0.pid.map { "\($0)" } }
         let endpoints: [String] = inOrder.prefix(20).map(\.entry.endpoint)
         context.logger.info(.main, "waiting for open streams") {
             $0.field("endpoints", endpoints)
+            if !replaced.isEmpty { $0.field("replaced_pids", replaced) }
             $0.field("hint", "lower grace_period to shut down sooner")
         }
     }
@@ -523,8 +545,8 @@ final class ListenerSet {
         tellIfFinished()
     }
 
-    private func tellIfFinished() {
-        if isStopping, leaving.isEmpty { finished() }
+    func tellIfFinished() {
+        if isStopping, leaving.isEmpty, succession.predecessors.isEmpty { finished() }
     }
 }
 

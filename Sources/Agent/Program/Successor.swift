@@ -72,6 +72,8 @@ final class Successor: MessageDelegate {
     private var state = State.starting
     private var hasSpoken = false
     private var wasGivenUp = false
+    private var hasTakenOver = false
+    private var listeners = ServedListeners.Reader()
     private var socket: MessageSocket?
     private var child: ChildProcess?
     private var timer: CallbackTimer?
@@ -79,6 +81,8 @@ final class Successor: MessageDelegate {
     /// Called when the process has ended.
     var ended: (ExitStatus) -> Void = { _ in }
     var trialEnded: () -> Void = {}
+    /// Called with what it serves, or what a later process does.
+    var listenersChanged: (ServedListeners) -> Void = { _ in }
 
     /// Starts it. `decided` is called once, later: ready, or why not.
     init(
@@ -114,7 +118,18 @@ final class Successor: MessageDelegate {
     var pid: Int32 { child?.pid ?? -1 }
 
     /// It is on its own from now on.
-    func takeOver() { send(.takeOver) }
+    func takeOver() {
+        hasTakenOver = true
+        send(.takeOver)
+    }
+
+    /// Gives it the socket to a process that this one has replaced.
+    func pass(earlierProcess descriptor: consuming OwnedDescriptor) {
+        let number = descriptor.take()
+        let text = Array(HandoverMessage.earlierProcess.text.utf8)
+        let waiting = try? socket?.send(text.span, descriptors: [number], taking: true)
+        if waiting == nil { _ = OwnedDescriptor(number) }
+    }
 
     func signal(_ number: Int32) { child?.signal(number) }
 
@@ -162,7 +177,8 @@ final class Successor: MessageDelegate {
 
     private func exited(_ status: ExitStatus) {
         timer?.cancel()
-        socket?.close()
+        // Its own successor may have the other end now.
+        if !hasTakenOver { socket?.close() }
         fail("the new process ended with \(status) before it was ready")
         ended(status)
     }
@@ -190,7 +206,9 @@ final class Successor: MessageDelegate {
             succession?.announce(goneNode: node)
         case .trialOver:
             trialEnded()
-        case .takeOver, .giveUp, .call, nil:
+        case .listeners(let index, let count, let part):
+            if let served = listeners.read(part: part, index: index, count: count) { listenersChanged(served) }
+        case .takeOver, .giveUp, .call, .earlierProcess, nil:
             break
         }
     }
