@@ -191,7 +191,7 @@ def test_one_endpoint_admits_a_users_browser_and_the_backends_token(vendor):
     assert "Now admit more visitors" in report and "beta/web" in report
     vendor.succeeds("rules", "add", "*/*", "--token-or-user")
     ways = {way["way"]: way["summary"] for way in vendor.call("GET", "explain?endpoint=acme/web")["ways"]}
-    assert (ways["name"], ways["connect"]) == ("A visitor needs a token or a user's login.", "A visitor needs a token.")
+    assert ways["name"] == "A visitor needs a token or a user's login." and "only HTTP" in ways["connect"]
 
     session = admitted(vendor, "Ada@Example.com")
     answer = vendor.get(WEB, [*session, ("Authorization", "Basic YTpi"), ("X-Piko-Email", "boss@example.com")])

@@ -49,6 +49,9 @@ package struct RuleDemands {
     package let waivesToken: Bool
     /// Whether a rule can only be enforced on HTTP requests.
     package let needsHTTP: Bool
+    /// Whether a stream may reach only an agent that has announced TCP, TLS or UDP. With `token: or_user`, an HTTP service trusts
+    /// `X-Piko-Email`, and in a stream the client could write that header itself.
+    package let needsStreamListener: Bool
     private let hasRate: Bool
     private let provider: String?
     private let hasOperatorsLogin: Bool
@@ -62,6 +65,7 @@ package struct RuleDemands {
         provider = rules.first { $0.config.hasLogin }?.config.login.provider
         waivesToken = !requiresToken && identifying.contains { !$0.isHidden && $0.isForOwner }
         needsHTTP = !identifying.isEmpty || rules.contains { Self.editsMessages($0.config) }
+        needsStreamListener = rules.contains { $0.config.acceptsUsers }
         hasRate = rules.contains { $0.config.requestRateMax > 0 }
         hasOperatorsLogin = hasOrUserRule || identifying.contains { $0.isOperators && $0.config.hasLogin }
         hasOperatorsForwardAuth = identifying.contains { $0.isOperators && $0.config.hasForwardAuth }
@@ -84,7 +88,7 @@ package struct RuleDemands {
     }
 
     /// One stream to an HTTP agent could carry any number of requests past a rate.
-    func refusesStreams(to kind: EndpointKind?) -> Bool { needsHTTP || hasRate && kind == .http }
+    func refusesStreams(to kind: EndpointKind?) -> Bool { needsHTTP || (hasRate || needsStreamListener) && kind == .http }
 
     /// Whether login and forward auth work at a host that an agent has claimed. An agent must not weaken the operator's guard with a
     /// host of its own choice: a login sends its ticket there, and a forward auth service chooses its policy by the host.

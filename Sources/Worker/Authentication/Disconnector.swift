@@ -98,7 +98,9 @@ final class Disconnector {
     /// Ends the clients and agents that the current tenants and rules would refuse.
     func recheck(_ port: ProxyPort) {
         _ = endClients(Self.forbidden) { !$0.request.isStillPermitted(port) }
-        for stream in connections.streams.values where stream.evadesAddressList { _ = stream.revoke(Self.forbidden) }
+        for stream in connections.streams.values where stream.evadesAddressList || stream.isAtForbiddenAgent {
+            _ = stream.revoke(Self.forbidden)
+        }
         let tenants = authentications.tenants
         let checksPort = tenants.hasUsers && !port.entrances.rules(.upstream).access.isOpen
         if tenants.isEmpty, !tenants.hasUsers { return }

@@ -167,6 +167,9 @@ struct RequestPhases {
         }
     }
 
+    /// Whether the endpoint's current rules keep streams from HTTP agents. Only the worker that has the agent can enforce that.
+    func needsStreamListener(_ port: ProxyPort) -> Bool { policy(port)?.demands.needsStreamListener == true }
+
     /// Whom the request's token or session stands for. Nil if another process has checked it.
     var identity: TokenIdentity? { permission?.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil) }
 

@@ -161,6 +161,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         return RouteNeeds(
             isTCP: isTCP, becomesStream: isTCP || head.upgradePresent, mayLeaveTLS: isTCP && ZeroCopy.isPermitted(by: self),
             needsGRPC: head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) },
+            needsStreamListener: isTCP && request.needsStreamListener(port),
             isRepeatable: head.method.isIdempotent, isRetry: summary.attempts > 0, hasBody: hasBodyToSend, isMovable: isMovable,
             isSticky: mode != .off && !isTCP, affinity: mode == .off ? .none : AffinityCookie.affinity(of: self, by: mode))
     }
@@ -255,6 +256,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             respondError(status: 502, "no available upstreams", cause: cause)
         case .timedOut:
             respondError(HTTPError.routingTimeout.with(route.nodes.waiting != nil ? .nodeUnreachable : .agentBusy))
+        case .unreached where route.unreachedError.cause == .wrongKind: respondError(route.unreachedError)
         case .unreached:
             // The sibling or node that sent the request may know other agents.
             if comesFromOurs { respondUnreached(route.unreachedError) } else { respondError(route.unreachedError, by: .service) }

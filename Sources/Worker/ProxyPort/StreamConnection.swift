@@ -65,6 +65,9 @@ final class StreamConnection: EndpointClient {
     /// A stream can't return to TLS, so a new address list ends it.
     var evadesAddressList: Bool { zeroCopyVisitor.map { !ZeroCopy.isPermitted(for: $0, of: request.target.endpoint, port) } ?? false }
 
+    /// Whether this worker has the stream's agent, and the current rules keep streams from it.
+    var isAtForbiddenAgent: Bool { router.route.servedBy?.isStreamListener == false && request.needsStreamListener(port) }
+
     func revoke(_ error: HTTPError) -> Bool { relay?.abort(for: error.cause) != nil }
 
     var hasClosedStream: Bool { relay?.leftHasClosed ?? false }

@@ -16,6 +16,8 @@ struct ServingAgent {
     let token: TokenDigests
     /// What the agent announced. Another worker can free `place` at any moment, so guards read this copy. Its health may be outdated.
     let traits: AgentTraits
+    /// Whether it has announced TCP, TLS or UDP. It is set only for TCP streams.
+    let isStreamListener: Bool
 }
 
 /// A connection to an agent.
@@ -70,7 +72,7 @@ struct CarrierChoice {
 
     /// Whether an agent of the endpoint has announced TCP or TLS. A tunnel knows its own kind before the supervisor's table arrives.
     var isRawEndpoint: Bool {
-        port.claimTable.kind(of: endpoint.name) ?? .http != .http || endpoint.tunnels.contains { $0.offer?.offer.kind ?? .http != .http }
+        port.claimTable.kind(of: endpoint.name) ?? .http != .http || endpoint.tunnels.contains(where: \.isStreamListener)
     }
 
     /// Whether waiting can help. A TCP client needs an unused data connection, so it never waits for a busy one.
@@ -83,7 +85,9 @@ struct CarrierChoice {
     private var prefersSession: Bool { !origin.isOurs && !needs.becomesStream }
 
     private func data(of agent: UInt64? = nil, isLastResort: Bool = false) -> Carrier? {
-        guard let pool = endpoint.data,
+        // Only its session says what an agent has announced. A data connection may be elsewhere, so the endpoint's kind must be known.
+        let isRawKind = needs.isTCP && port.claimTable.kind(of: endpoint.name) != nil
+        guard isRawKind || !needs.needsStreamListener, let pool = endpoint.data,
             let connection = needs.isTCP
                 ? pool.takeUnused(of: agent)
                 : pool.take(isRepeatable: needs.isRepeatable || isLastResort, of: agent, prefersSession: prefersSession && !isLastResort)
@@ -93,10 +97,12 @@ struct CarrierChoice {
         let leavesTLS = needs.mayLeaveTLS && connection.mayLeaveTLS
         let mayDecline = leavesTLS || mayDecline(place)
         connection.open(for: client.bytes.span, asks: needs.isTCP && mayDecline, leavesTLS: leavesTLS)
+        let traits = connection.traits
+        let serving = ServingAgent(
+            place: place, number: number, token: connection.token, traits: traits, isStreamListener: isRawKind && !traits.isHTTPListener)
         return Carrier(
-            kind: needs.isTCP ? .stream(connection.takeChannel()) : .exchange(connection), way: .data(pool.id),
-            agent: ServingAgent(place: place, number: number, token: connection.token, traits: connection.traits), mayDecline: mayDecline,
-            leavesTLS: leavesTLS)
+            kind: needs.isTCP ? .stream(connection.takeChannel()) : .exchange(connection), way: .data(pool.id), agent: serving,
+            mayDecline: mayDecline, leavesTLS: leavesTLS)
     }
 
     /// The sessions take turns.
@@ -116,7 +122,8 @@ struct CarrierChoice {
             }
             if isShortage(using: tunnel) { port.telemetry.dataShortage() }
             let agent = ServingAgent(
-                place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.digests, traits: tunnel.traits)
+                place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.digests, traits: tunnel.traits,
+                isStreamListener: needs.isTCP && tunnel.isStreamListener)
             return Carrier(kind: kind, way: .session(tunnel.id), agent: agent, mayDecline: mayDecline)
         }
         return nil

@@ -38,6 +38,7 @@ struct Route {
     /// The client's error if no agent reaches its service.
     var unreachedError: HTTPError {
         switch wasDropped ? 502 : unreachedStatus {
+        case 403: .onlyHTTP
         case 501: HTTPError(status: 501, reason: FailureCause.noGRPC.text, cause: .noGRPC)
         case 503: HTTPError(status: 503, reason: "no healthy upstream", cause: .serviceUnhealthy)
         case 504: .connectTimeout
@@ -66,6 +67,11 @@ struct Route {
         }
         return nil
     }
+}
+
+extension HTTPError {
+    /// The refusal of a stream, by the endpoint's rules or at its agent.
+    static let onlyHTTP = HTTPError(status: 403, reason: "the endpoint's rules allow only HTTP", cause: .wrongKind)
 }
 
 /// A request's way over other nodes.

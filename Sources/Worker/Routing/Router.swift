@@ -226,6 +226,10 @@ final class Router {
                 channel.abort()
                 return tryAnother(502)
             }
+            if choice.needs.needsStreamListener, !carrier.agent.isStreamListener {
+                channel.abort()
+                return tryAnother(403)
+            }
             guard carrier.mayDecline else { return join(.init(channel: channel)) }
             route.opening = StreamOpening(channel, leavesTLS: carrier.leavesTLS) { [self] in opened($0) }
             client.limitRouting()

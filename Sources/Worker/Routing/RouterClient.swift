@@ -13,6 +13,8 @@ struct RouteNeeds {
     /// Whether a TCP stream may go to its agent outside TLS (`ZeroCopy`).
     var mayLeaveTLS = false
     var needsGRPC = false
+    /// Whether it is a TCP stream that only an agent with a TCP, TLS or UDP listener may get.
+    var needsStreamListener = false
     /// Whether the request may be sent twice, and whether it has been sent before.
     var isRepeatable = false
     var isRetry = false

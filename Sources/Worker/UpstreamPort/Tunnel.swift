@@ -148,6 +148,9 @@ final class Tunnel: MuxSessionDelegate {
     /// Whether that listener has opened it. 0 stands for an unknown one.
     func belongs(to listener: UInt32) -> Bool { listener != 0 && traits.listener == listener }
 
+    /// Whether its agent has announced TCP, TLS or UDP.
+    var isStreamListener: Bool { offer?.offer.kind ?? .http != .http }
+
     /// Whether its token's key has been removed.
     var lacksKey: Bool { removal != nil }
 

@@ -27,7 +27,6 @@ struct RuleCheck {
         status: 403, reason: "the endpoint's owner is closed", cause: .addressDenied, hint: "piko server status problems says why")
     private static let rulesLost = HTTPError(
         status: 403, reason: "the server has lost its access rules", cause: .addressDenied, hint: "see piko server status problems")
-    private static let notHTTP = HTTPError(status: 403, reason: "the endpoint's rules allow only HTTP", cause: .wrongKind)
     private static let loginRequired = HTTPError(
         status: 401, reason: "login required", cause: .loginRequired, hint: "open the site in a browser to log in")
     static let crossOrigin = HTTPError(status: 403, reason: "request from another origin", cause: .crossOrigin)
@@ -51,7 +50,7 @@ struct RuleCheck {
     func run(_ policy: EndpointPolicy, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>, visit made: inout Visit?)
         throws(HTTPError) -> RequestPhases.Outcome?
     {
-        if target.tcp != nil, refusesStreams(policy) { throw Self.notHTTP }
+        if target.tcp != nil, refusesStreams(policy) { throw .onlyHTTP }
         if let timeout = policy.timeout { ExchangeRules.limit(client, responseTimeout: timeout) }
         if head.isChunked { ExchangeRules.drop(client, requestTrailers: TrailerFilter(names: policy.droppedNames)) }
         var edits = FieldEdits()
@@ -110,7 +109,7 @@ struct RuleCheck {
 
     /// Like `run`, for a client of a TCP port, or one whose TLS is passed through.
     func runRaw(_ policy: EndpointPolicy) throws(HTTPError) -> Visit {
-        if refusesStreams(policy) || policy.requiresToken { throw Self.notHTTP }
+        if refusesStreams(policy) || policy.requiresToken { throw .onlyHTTP }
         for rule in policy.rules where !rule.access.admits(origin.peer.ip) { throw TenantTable.notAllowed }
         try drawRates(policy)
         return Visit(policy, address: origin.peer.ip)
