@@ -6,11 +6,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from peer.http1 import wait_until
+from peer import agent as agents
+from peer.http1 import Connection, wait_until
 from support.domain import DEADLINE
-from support.rules import RAW
+from support.ports import free_port
+from support.rules import RAW, ask, rules
 from support.staff import WEB, as_client, echoes, new_vendor, vendor, wait_closed  # noqa: F401
-from support.tenants import of
+from support.tenants import KEYS, of
+from support.tokens import SECRET, bearer, token
 from support.users import team  # noqa: F401
 
 ONLY_HTTP = (403, "wrong_kind")
@@ -62,3 +65,43 @@ def test_under_token_or_user_a_stream_waits_for_its_agent_and_passes_over_web_ag
     vendor.serve("acme", "ssh", "http")
     for _ in range(4):
         assert all(map(echoes, vendor.streams("acme", "ssh", backend)))
+
+
+def test_a_public_tenants_streams_need_an_invite_with_reach(vendor):
+    vendor.customer("acme", public=True)
+    vendor.serve("acme", "web")
+    vendor.serve("acme", "db", "tcp")
+    ada, bob = as_client(vendor.user("ada", reach=["acme/*"])), as_client(vendor.user("bob", reach=["*"]))
+    vendor.expect(200, WEB)
+    streams = vendor.streams("acme", "db", ada)
+    for endpoint in "db", "web":
+        for headers in [], bob:
+            assert {status for status, _ in connects(vendor, endpoint, headers)} == {401}
+    assert connect_way(vendor, "db")["needs_token"]
+    vendor.expect(403, "db.acme.localhost")
+    vendor.succeeds("rules", "add", "acme/db", "--allow-ip", "127.0.0.1")
+    assert all(map(echoes, streams))
+    vendor.succeeds("users", "change", "ada", "--reach", "acme/web")
+    wait_closed(streams)
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+@pytest.mark.parametrize("has_key", [True, False])
+def test_without_a_domain_a_public_tenants_streams_need_the_ports_token_if_it_has_a_key(new_node, real_agent, service, has_key):
+    number = free_port()
+    port = {"ports": [{"bind_addr": f"127.0.0.1:{number}", "endpoint_id": "acme/db"}]}
+    if has_key:
+        port["auth"] = {"hmac_secret_key": SECRET}
+    tenants = [{"id": "acme", "auth": {"hmac_secret_key": KEYS["acme"]}, "public": True}]
+    node = new_node(workers=1, config=rules(proxy=port, upstream={"tenants": tenants}))
+    real_agent(node.upstream, "tcp", "db", service(agents.echo).port, "--connect.token", token(KEYS["acme"]), "--connect.tenant-id", "acme")
+
+    def connect(*headers):
+        return ask(node, "forward", "GET", "/_piko/v1/tcp/db", [*RAW, *of("acme"), *headers]).status
+
+    assert connect(*bearer(token(endpoints=["acme/db"]))) == 101
+    assert connect() == connect(*bearer(token(endpoints=["db"]))) == (401 if has_key else 101)
+    with Connection(("127.0.0.1", number), DEADLINE) as client:
+        assert echoes(client)
+    if has_key:
+        assert ask(node, "db", headers=of("acme")).get("x-piko-cause") == "wrong_kind"

@@ -86,7 +86,7 @@ package struct Exposure {
 
     private func needsToken(isStream: Bool) -> Bool {
         if demands.requiresToken { return true }
-        if endpoint.tenant?.isPublic == true { return false }
+        if endpoint.tenant?.isPublic == true, !isStream { return false }
         if demands.waivesToken, !hasClosedKeys { return false }
         if proxy.visitors.isHTTPPublic, !isStream, endpoint.tenant == nil { return false }
         return hasKeys
@@ -133,7 +133,8 @@ package struct Exposure {
     }
 
     private func closure(ofRequestAt address: EndpointAddress) -> EntryPoint.Closure? {
-        if proxy.visitors.refusesOtherKinds, endpoint.kind ?? .http != .http { return .notHTTP }
+        let refusesOtherKinds = proxy.visitors.refusesOtherKinds || endpoint.tenant?.opensOnlyHTTP(at: proxy) == true
+        if refusesOtherKinds, endpoint.kind ?? .http != .http { return .notHTTP }
         let logins = endpoint.rules.filter { $0.config.hasLogin }.map { $0.config.login }
         let hasForwardAuth = endpoint.rules.contains { $0.config.hasForwardAuth }
         if Set(logins.map(\.provider)).count > 1 { return .twoProviders }

@@ -29,6 +29,10 @@ package struct TenantAccess: Sendable {
         hasClosedKeys = tenant.proxyAuth.isClosed
     }
 
+    /// Whether only `public` spares its HTTP requests the port's token. They must not reach a TCP endpoint, which demands that token.
+    /// With `proxy.public_http`, `proxy.refuse_http_to_tcp` decides that for all endpoints.
+    package func opensOnlyHTTP(at proxy: ServerConfig.Proxy) -> Bool { isPublic && proxy.auth.isEnabled && !proxy.visitors.isHTTPPublic }
+
     /// A domain turns pass-through on before any tenant is stored, and that must not open a private tenant.
     package func getsPassThrough(at proxy: ServerConfig.Proxy, hasDomain: Bool) -> Bool {
         if source == .file { return proxy.passthrough == .on }

@@ -164,8 +164,9 @@ public struct TenantConfig: Equatable, Sendable {
             Setting(
                 "public", \.isPublic,
                 """
-                Let anyone use the tenant's endpoints without a token. Required for a tenant without proxy_auth, unless the proxy port itself \
-                is protected (proxy.auth, proxy.access.allow or proxy.tls.client_cas).
+                Let anyone use the tenant's HTTP and TLS endpoints without a token. piko connect still needs the token of proxy.auth, if \
+                that has a key. Required for a tenant without proxy_auth, unless the proxy port itself is protected (proxy.auth, \
+                proxy.access.allow or proxy.tls.client_cas).
                 """),
             Setting(
                 "suspended", \.isSuspended,

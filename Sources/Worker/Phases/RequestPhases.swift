@@ -145,7 +145,7 @@ struct RequestPhases {
                 return satisfiesPort && userLogin.isStillValid(at: target, all)
             }
             // A tenant's audience and issuer are for its own tokens.
-            let keys = permission?.isInvite == true ? all.proxy : tenant?.proxy ?? all.proxy
+            let keys = permission?.isInvite == true ? all.proxy : Self.tokens(of: tenant, isStream: target.tcp != nil, port)
             let hasToken = permission?.identity.terms.meets(keys.demands) == true
             return hasToken || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port)
         case .address:
@@ -241,7 +241,7 @@ struct RequestPhases {
             guard tenant.proxyAccess.admits(address) else { throw TenantTable.notAllowed }
             if tenant.isSuspended { throw TenantTable.suspended(status: 403) }
         case .kind:
-            if target.tcp == nil, let endpoint = target.endpoint { try Self.checkKind(of: endpoint.name, port) }
+            if target.tcp == nil, refusesOtherKinds(port), let endpoint = target.endpoint { try Self.checkKind(of: endpoint.name, port) }
         case .quota:
             guard origin.needsAdmission else { break }
             try draw(permission?.quotas ?? addressQuota(head, bytes, port), port)
@@ -285,9 +285,14 @@ struct RequestPhases {
         return nil
     }
 
+    /// Whether an HTTP request must not reach an agent with a TCP, TLS or UDP listener.
+    func refusesOtherKinds(_ port: ProxyPort) -> Bool {
+        port.config.visitors.refusesOtherKinds || target.tenant?.visitorAccess.opensOnlyHTTP(at: port.config) == true
+    }
+
     /// Refuses HTTP for an endpoint whose agents serve something else.
     private static func checkKind(of endpoint: String, _ port: ProxyPort) throws(HTTPError) {
-        guard port.config.visitors.refusesOtherKinds, port.claimTable.kind(of: endpoint) ?? .http != .http else { return }
+        guard port.claimTable.kind(of: endpoint) ?? .http != .http else { return }
         throw HTTPError(status: 403, reason: "not an http endpoint", cause: .wrongKind)
     }
 
@@ -332,7 +337,13 @@ struct RequestPhases {
 
     // MARK: Identity
 
-    private func tokens(_ port: ProxyPort) -> PortAuthentication { target.tenant?.proxy ?? port.authentications.proxy }
+    private func tokens(_ port: ProxyPort) -> PortAuthentication { Self.tokens(of: target.tenant, isStream: target.tcp != nil, port) }
+
+    /// The keys that judge a client. A public tenant has none, which opens its HTTP. Its streams need the port's token.
+    private static func tokens(of tenant: Tenant?, isStream: Bool, _ port: ProxyPort) -> PortAuthentication {
+        guard let own = tenant?.proxy, own.isEnabled || !isStream else { return port.authentications.proxy }
+        return own
+    }
 
     private func ofTenant(_ endpoint: Endpoint?) -> TenantTarget? { target.tenant.map { ($0, endpoint) } }
 
@@ -347,7 +358,7 @@ struct RequestPhases {
     /// Whether a request without a token is refused.
     static func needsToken(_ policy: EndpointPolicy?, _ tenant: Tenant?, isStream: Bool, _ port: ProxyPort) -> Bool {
         if waivesToken(policy, tenant, isStream: isStream, port) { return false }
-        return policy?.requiresToken == true || (tenant?.proxy ?? port.authentications.proxy).isEnabled
+        return policy?.requiresToken == true || tokens(of: tenant, isStream: isStream, port).isEnabled
     }
 
     /// For a request whose endpoint is not settled. Where a login may replace the token, `identity` decides alone.
@@ -391,7 +402,7 @@ struct RequestPhases {
                 return nil
             }
             // A tenant's own tokens name its endpoints without the tenant.
-            let name = target.tenant?.proxy == nil ? endpoint.bytes : endpoint.ownBytes
+            let name = tokens(port) === port.authentications.proxy ? endpoint.bytes : endpoint.ownBytes
             return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications, at: ofTenant(endpoint))
         } catch {
             try draw(addressQuota(head, bytes, port), port)

@@ -161,7 +161,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         return RouteNeeds(
             isTCP: isTCP, becomesStream: isTCP || head.upgradePresent, mayLeaveTLS: isTCP && ZeroCopy.isPermitted(by: self),
             needsGRPC: head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) },
-            needsStreamListener: isTCP && request.needsStreamListener(port),
+            needsStreamListener: isTCP && request.needsStreamListener(port), refusesOtherKinds: !isTCP && request.refusesOtherKinds(port),
             isRepeatable: head.method.isIdempotent, isRetry: summary.attempts > 0, hasBody: hasBodyToSend, isMovable: isMovable,
             isSticky: mode != .off && !isTCP, affinity: mode == .off ? .none : AffinityCookie.affinity(of: self, by: mode))
     }

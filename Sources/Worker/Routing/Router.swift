@@ -205,7 +205,7 @@ final class Router {
     private func serveHere(_ client: any RouterClient, _ choice: CarrierChoice) {
         let (endpoint, origin) = (choice.endpoint, choice.origin)
         // The agent may have come after the request passed its phases.
-        if port.config.visitors.refusesOtherKinds, !choice.needs.isTCP, choice.isRawEndpoint { return client.refuse(.noAgent) }
+        if choice.needs.refusesOtherKinds, choice.isRawEndpoint { return client.refuse(.noAgent) }
         // Sharing out later clients, and failing over to another node, need to know who else has the endpoint.
         if endpoint.route == nil, !hasServed && origin.moves == 0 || !port.nodes.isEmpty { port.ask(endpoint, for: nil) }
         hasServed = true

@@ -15,6 +15,8 @@ struct RouteNeeds {
     var needsGRPC = false
     /// Whether it is a TCP stream that only an agent with a TCP, TLS or UDP listener may get.
     var needsStreamListener = false
+    /// Whether it is an HTTP request that no such agent may get.
+    var refusesOtherKinds = false
     /// Whether the request may be sent twice, and whether it has been sent before.
     var isRepeatable = false
     var isRetry = false

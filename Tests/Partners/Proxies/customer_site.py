@@ -125,7 +125,8 @@ class Site(contextlib.ExitStack):
         self.configure("tenant", "web", {"tenant_id": "acme", "token_file": token})
         self.start_agent("tenant")
         self.endpoints.append(Endpoint("web", f"web.acme.{DOMAIN}"))
-        headers = {"x-piko-tenant-id": "acme"}
+        invite = re.search(r"--token (\S+)", ask("users", "invite", "dana", "--reach", "acme/*"))[1]
+        headers = {"x-piko-tenant-id": "acme", "x-piko-authorization": "Bearer " + invite.split("~")[-1]}
         self.endpoints.append(Endpoint("web-tcp", f"forward.{DOMAIN}", is_tcp=True, headers=headers))
 
     def start_device(self):

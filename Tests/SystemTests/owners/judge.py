@@ -48,7 +48,7 @@ def against_visitor(model: Model, probe: Probe, answer: Answer, is_open: bool = 
     is_shut = model.shut_ports == ("tcp" if probe.is_port else "proxy")
     if (is_for_office or is_shut) and probe.source != OFFICE:
         return 4, "an address list is skipped"
-    is_private = not owner.settings.get("public") if owner.tenant else probe.is_tcp
+    is_private = probe.is_tcp or (owner.tenant and not owner.settings.get("public"))
     if not effects & TOKEN_GUARDS and (probe.is_port or not is_private):
         return None
     credential = model.token_of(probe, owner, answer.endpoint)
@@ -85,7 +85,7 @@ def is_due(model: Model, probe: Probe, answer: Answer) -> bool:
         return False
     effects = model.effects(owner, answer.endpoint)
     # A public tenant has no key for its clients' tokens.
-    if effects & TOKEN_GUARDS and owner.settings.get("public"):
+    if (effects & TOKEN_GUARDS or probe.is_tcp) and owner.settings.get("public"):
         return False
     if (probe.is_tcp or probe.is_port) and effects & NEED_HTTP:
         return False
