@@ -27,6 +27,8 @@ public struct TokenClaims: Equatable, Sendable {
     public let audiences: [[UInt8]]?
     /// `piko.endpoints`; nil when it is absent or empty.
     public let endpoints: EndpointPermission?
+    /// Whether `piko.endpoints` is `[]`. To the original Piko that means all endpoints, and to most signers none.
+    public let hasEmptyEndpoints: Bool
     /// `piko.limits`; without any when it is absent.
     public let limits: QuotaLimits
     /// `piko.hosts`, `piko.ports` and `piko.max_claims`.
@@ -44,7 +46,9 @@ public struct TokenClaims: Equatable, Sendable {
         subject = try Self.text(claims["sub"])
         id = try Self.text(claims["jti"])
         audiences = try AnyCaseClaim.read("aud", in: claims, as: Self.audiences(_:))
-        endpoints = try AnyCaseClaim.read("piko", in: claims, as: Self.endpoints(_:))
+        let listed = try AnyCaseClaim.read("piko", in: claims, as: Self.endpoints(_:))
+        hasEmptyEndpoints = listed == EndpointPermission(names: [])
+        endpoints = hasEmptyEndpoints ? nil : listed
         limits = try claims["piko"]?["limits"].map { value throws(AuthenticationError) in try QuotaLimits(claim: value) } ?? QuotaLimits()
         claimable = ClaimPermission(claim: claims["piko"])
         managesFleet = claims["piko"]?["manage_fleet"] == .bool(true)
@@ -111,6 +115,6 @@ public struct TokenClaims: Equatable, Sendable {
 
     private static func permission(_ list: JSONValue) throws(AuthenticationError) -> EndpointPermission? {
         guard let names = list.array, let permission = EndpointPermission(names: try texts(names)) else { throw .invalid(.claimType) }
-        return names.isEmpty ? nil : permission
+        return permission
     }
 }

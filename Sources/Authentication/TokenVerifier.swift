@@ -13,6 +13,8 @@ public struct TokenPolicy: Equatable, Sendable {
     public var issuer: [UInt8]?
     /// A token that names no endpoints is for none, and not for all.
     public var requiresEndpoints = false
+    /// `"endpoints": []` makes a token invalid. Otherwise it counts as a missing claim.
+    public var refusesEmptyEndpoints = false
     /// Which port it is, so that what a subject uses of one is not taken for its use of another.
     public var port: UInt8 = 0
     /// What subjects of quotas are told apart with; secret.
@@ -73,6 +75,7 @@ public struct TokenVerifier: Sendable {
         if let issuer = policy.issuer, claims.issuer != issuer { throw .invalid(.issuer) }
         if let audience = policy.audience, !(claims.audiences ?? []).contains(audience) { throw .invalid(.audience) }
         guard claims.endpoints != nil || !policy.requiresEndpoints else { throw .invalid(.noEndpoints) }
+        if claims.hasEmptyEndpoints, policy.refusesEmptyEndpoints { throw .invalid(.noEndpoints) }
         var permission = TokenPermission(expiry: claims.expiry, endpoints: claims.endpoints ?? .any, tenant: policy.tenant)
         guard !permission.hasExpired(at: now) else { throw .expired }
         permission.identity = TokenIdentity(claims, key: key)

@@ -102,8 +102,10 @@ enum TokenCommand {
             let distance = seconds > now ? "in \(Diagnosis.span(seconds - now))" : "\(Diagnosis.span(now - seconds)) ago"
             return "\(Timestamp.text(unixSeconds: seconds)) (\(distance))"
         }
+        let unlisted = claims.hasEmptyEndpoints ? "an empty list (invalid at a server with a domain, otherwise all)" : "all"
         var lines = [
-            ("endpoints", claims.endpoints?.names?.joined(separator: ", ") ?? "all"), ("expires", claims.expiry.map(time) ?? "never"),
+            ("endpoints", claims.endpoints?.names?.joined(separator: ", ") ?? unlisted),
+            ("expires", claims.expiry.map(time) ?? "never"),
         ]
         let scope = claims.claimable.scope
         for (name, items) in [("hosts", scope.hosts), ("ports", scope.portTexts)] where !items.isEmpty {

@@ -160,6 +160,14 @@ import Testing
         #expect(asked.refusal(signed(#"{"iss":"K"}"#)) == nil)
     }
 
+    @Test func anEmptyListOfEndpointsCanBeRefused() throws {
+        let asked = try verifier { $0.refusesEmptyEndpoints = true }
+        for claims in [#"{"piko":{"endpoints":[]}}"#, #"{"Piko":{"ENDPOINTS":[]}}"#] {
+            #expect(asked.refusal(signed(claims)) == .invalid(.noEndpoints))
+        }
+        for claims in ["{}", #"{"piko":{}}"#, #"{"piko":{"endpoints":["a"]}}"#] { #expect(asked.refusal(signed(claims)) == nil) }
+    }
+
     @Test func row23EndpointsCanBeRequired() throws {
         let asked = try verifier { $0.requiresEndpoints = true }
         for claims in ["{}", #"{"piko":{}}"#, #"{"piko":{"endpoints":[]}}"#] {

@@ -15,7 +15,7 @@ from support.api import Api, new_key
 from support.domain import succeeds
 from support.joined import DEADLINE, DOMAIN, JoinedCluster
 from support.rules import ask, rules
-from support.tenants import KEYS, agent, of  # noqa: F401
+from support.tenants import CLIENT_KEY, KEYS, agent, of  # noqa: F401
 from support.tokens import RSA, SECRET, bearer, token
 from support.users import Member
 
@@ -320,3 +320,22 @@ def test_a_server_without_a_domain_passes_every_token_on(new_node, agent):  # no
     agent(node, "acme", Recorder(echo), name="web")
     signed = token()
     assert json.loads(ask(node, "web", headers=of("acme") + bearer(signed)).body) == [f"Bearer {signed}"]
+
+
+def test_with_a_domain_a_token_for_no_endpoints_opens_none(site):
+    keys = {"auth": {"hmac_secret_key": KEYS["beta"]}, "proxy_auth": {"hmac_secret_key": CLIENT_KEY}}
+    site.api("PUT", "tenants/empty", {"domains": ["empty.test"], **keys})
+    site.share_as_tenant("empty", "web")
+    site.wait_for("web.empty.test", 200, bearer(token(CLIENT_KEY)))
+    agents_key, clients_key = ((site.home.state / name).read_text().strip() for name in ("agents.key", "clients.key"))
+    doors = [
+        (CLIENT_KEY, "web.empty.test", "/", []),
+        (clients_key, f"forward.{DOMAIN}", "/_piko/v1/tcp/nobody", WEBSOCKET),
+        (KEYS["beta"], DOMAIN, "/piko/v1/upstream/other", of("empty")),
+        (agents_key, DOMAIN, "/piko/v1/upstream/other", []),
+    ]
+    for key, host, target, headers in doors:
+        for claim in {}, {"endpoints": []}:
+            with site.home.connect(host if host == DOMAIN else f"any.{DOMAIN}") as client:
+                answer = client.request("GET", target, [*headers, *bearer(token(key, piko=claim))], host=host)
+            assert (answer.status == 401) == bool(claim), (host, target, claim, answer.status)

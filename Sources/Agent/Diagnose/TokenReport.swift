@@ -26,6 +26,8 @@ enum TokenReport {
                         hint: Invite(token: token) == nil
                             ? "get a token that lists these endpoints in piko.endpoints, or change endpoint_id"
                             : "use a name that your invite covers"))
+        } else if claims.hasEmptyEndpoints {
+            checks.append(.init("token endpoints", .note, "an empty list, which a server with a domain rejects"))
         } else {
             checks.append(.init("token endpoints", .ok, "every endpoint (it has no claim piko.endpoints)"))
         }

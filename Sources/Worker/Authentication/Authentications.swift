@@ -24,7 +24,9 @@ final class Authentications {
             let hasDomain = !config.server.domain.isEmpty
             self.hasDomain = hasDomain
             all = PortSettings.table(config).map {
-                PortAuthentication($0.kind, $0.auth, subjectKey: subjectKey, users: hasDomain && $0.kind.carriesTraffic ? users : nil)
+                PortAuthentication(
+                    $0.kind, $0.auth, subjectKey: subjectKey, hasDomain: hasDomain,
+                    users: hasDomain && $0.kind.carriesTraffic ? users : nil)
             }
             devices = DeviceTokens(config.fleet, subjectKey: subjectKey, tenants: tenants)
             hasTenantsFolder = !config.upstream.tenantsFolder.isEmpty
@@ -94,7 +96,7 @@ final class Authentications {
 
     /// Stores a new or changed tenant until `apply`; nil removes it.
     func prepare(tenant id: String, _ config: TenantConfig?) {
-        nextTenants[id] = .some(config.map { Tenant($0, subjectKey: subjectKey) })
+        nextTenants[id] = .some(config.map { Tenant($0, subjectKey: subjectKey, hasDomain: (nextPorts ?? ports).hasDomain) })
     }
 
     /// Adds a key to the port or tenant, preferably to the one that waits for `apply`.

@@ -47,7 +47,10 @@ final class PortAuthentication {
     let demands: TokenTerms
 
     /// `subjectKey`: the node's, for the subjects of quotas.
-    init(_ listener: ListenerKind, tenant: String = "", _ config: AuthConfig, subjectKey: [UInt8], users: UserDirectory? = nil) {
+    init(
+        _ listener: ListenerKind, tenant: String = "", _ config: AuthConfig, subjectKey: [UInt8], hasDomain: Bool = false,
+        users: UserDirectory? = nil
+    ) {
         self.users = users
         port = TokenPort(listener, tenant: tenant)
         endsTunnels = !config.disablesDisconnectOnExpiry
@@ -59,6 +62,7 @@ final class PortAuthentication {
         if !config.audience.isEmpty { policy.audience = Array(config.audience.utf8) }
         if !config.issuer.isEmpty { policy.issuer = Array(config.issuer.utf8) }
         policy.requiresEndpoints = config.requiresEndpoints
+        policy.refusesEmptyEndpoints = hasDomain
         policy.port = listener.rawValue
         policy.tenant = Array(tenant.utf8)
         policy.subjectKey = subjectKey

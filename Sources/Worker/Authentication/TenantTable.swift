@@ -44,13 +44,13 @@ final class Tenant {
     let owner: Owner
     let rules: [PreparedRule]
 
-    init(_ config: TenantConfig, subjectKey: [UInt8]) {
+    init(_ config: TenantConfig, subjectKey: [UInt8], hasDomain: Bool) {
         (id, ownerID, fleetScope) = (config.id, config.ownerID, config.fleetScope)
         source = config.source
         mark = OwnerTag(tenantScope: config.fleetScope)
         keyMark = config.auth.mainKeys.hashValue
         prefix = Array(config.id.utf8) + [UInt8(ascii: "/")]
-        upstream = PortAuthentication(.upstream, tenant: config.id, config.auth, subjectKey: subjectKey)
+        upstream = PortAuthentication(.upstream, tenant: config.id, config.auth, subjectKey: subjectKey, hasDomain: hasDomain)
         let subjects = TokenSubject(key: subjectKey)
         let limits = config.limits
         let ofAgents = QuotaLimits(tunnels: limits.tunnelsMax.value, endpoints: limits.endpointsMax.value)
@@ -59,7 +59,7 @@ final class Tenant {
         visitorQuotas = OwnerQuotas(account: config.id, ofVisitors.compactMapValues(\.value), subjects)
         // For a public tenant this accepts every request.
         proxy = config.proxyAuth.isEnabled || config.isPublic
-            ? PortAuthentication(.proxy, tenant: config.id, config.proxyAuth, subjectKey: subjectKey) : nil
+            ? PortAuthentication(.proxy, tenant: config.id, config.proxyAuth, subjectKey: subjectKey, hasDomain: hasDomain) : nil
         rules = config.endpoints.map { PreparedRule($0, isOperators: false) }
         isSuspended = config.isSuspended
         publicURL = config.publicURL
