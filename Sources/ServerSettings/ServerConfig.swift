@@ -227,7 +227,7 @@ public struct ServerConfig: Configuration {
             Setting.group("reload", \.reload, Reload.settings),
             Setting.group("server", \.server, Process.settings),
         ],
-        derived: [TLSPassthrough.limitedSetting, VisitorConfig.keptCookiesSetting],
+        derived: [VisitorConfig.keptCookiesSetting],
         lists: [
             SettingList(
                 "upstream.tenants", \.upstream.tenants, new: { TenantConfig() }, TenantConfig.settings,

@@ -49,13 +49,8 @@ import Testing
     @Test(arguments: ["proxy: {auth: {issuer: a}}", "proxy:\n  auth:\n"])
     func anyAuthSectionClosesHTTP(file: String) throws { #expect(try !load(file: file).proxy.visitors.isHTTPPublic) }
 
-    @Test func tenantsFromFilesLimitOnlyTheDefaultOfPassThrough() throws {
-        let config = try load("--upstream.tenants-dir t")
-        #expect(config.proxy.passthrough == .exceptFileTenants)
-        #expect(try ServerConfig(flattened: ServerConfig.understood(config.flattened)) == config)
-        // Version 0.5.0 reads only this key.
-        #expect(config.flattened.contains { $0 == ("proxy.tls.passthrough", "false") })
-        #expect(try load("--upstream.tenants-dir t --proxy.tls.passthrough").proxy.passthrough == .on)
+    @Test func tenantsFromFilesKeepTheDefaultOfPassThrough() throws {
+        #expect(try load("--upstream.tenants-dir t").proxy.passthrough == .on)
         #expect(try load("--upstream.tenants-dir t --proxy.tls.passthrough=false").proxy.passthrough == .off)
     }
 

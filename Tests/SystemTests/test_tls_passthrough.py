@@ -1,4 +1,4 @@
-"""With a domain, tenants from settings leave users' TLS alone, and get pass-through only if the operator says so."""
+"""The proxy port passes TLS through to users and public tenants, and never to a private tenant."""
 # ruff: noqa: F811
 
 import json
@@ -43,16 +43,19 @@ def test_the_first_tenants(joined, program, demo):
         works(node.apply({"upstream": {"tenants": TENANTS}}))
         for name in GUARDS:
             program("agent", "tls", "db", demo[1], *node.agent_flags(token(KEYS[name])), "--connect.tenant-id", name).wait_log("^connected")
-        assert passed_through(node) == ["ada"]
+        assert passed_through(node) == ["ada", "db.beta"]
 
         works(node.apply({"proxy": {"tls": {"passthrough": True}}}))
-        assert passed_through(node) == ["ada", "db.acme", "db.beta"]
+        assert passed_through(node) == ["ada", "db.beta"]
+        ways = json.loads(succeeds("explain", "acme/db", "--json", *node.control))["ways"]
+        assert "passes no TLS through" in str(ways)
         explained = json.loads(succeeds("explain", f"https://db.beta.{DOMAIN}", "--json", *node.control))
         assert (explained["endpoint"], explained["way"]) == ("beta/db", "name")
         assert "TLS is passed through to the service." in explained["notes"]
         with Connection(node.address, DEADLINE) as stranger:
-            assert reaches_the_service(stranger, "db.acme")
-            works(node.apply({"proxy": {"tls": {"passthrough": None}}}))
+            assert reaches_the_service(stranger, "db.beta")
+            private = {**TENANTS[1], "public": False, "proxy_auth": {"hmac_secret_key": CLIENT_KEY + "beta"}}
+            works(node.apply({"upstream": {"tenants": [TENANTS[0], private]}}))
             assert stranger.ends(DEADLINE)
 
         works(node.run("upgrade"))

@@ -129,9 +129,8 @@ public struct DomainDefaults {
         if !given.has("proxy.public_http") { config.proxy.visitors.isHTTPPublic = !isPrivate }
         // Pass-through checks neither tokens nor client certificates, so it is only for servers whose visitors need neither.
         if config.proxy.tls.isEnabled, !given.has("proxy.tls.passthrough") {
-            let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
             let isPublic = config.proxy.visitors.isHTTPPublic && !given.has("proxy.tls.client_cas")
-            if isPublic { config.proxy.passthrough = hasTenants ? .exceptFileTenants : .on }
+            if isPublic { config.proxy.passthrough = .on }
         }
         if !config.trustedProxies.isConfigured { config.trustedProxies = .trustingNobody }
         if !given.has("proxy.refuse_http_to_tcp") { config.proxy.visitors.refusesOtherKinds = true }

@@ -128,7 +128,7 @@ package struct Exposure {
         if demands.requiresToken { return .onlyHTTP }
         if let kind = endpoint.kind, (kind == .udp) != (address.scheme == .udp) { return .otherProtocol }
         guard address.scheme == .tls, let tenant = endpoint.tenant else { return nil }
-        let passes = extraPort(of: address)?.admits(tenant) ?? tenant.getsPassThrough(at: proxy, hasDomain: owners.server.hasDomain)
+        let passes = extraPort(of: address)?.admits(tenant) ?? tenant.getsPassThrough(at: proxy)
         return passes ? nil : .notPassedThrough
     }
 

@@ -5,7 +5,6 @@ import PikoConfig
 /// Holds no key.
 package struct TenantAccess: Sendable {
     let name: String
-    let source: TenantConfig.Source
     /// In lower case.
     let domains: [String]
     let publicURL: String
@@ -19,7 +18,6 @@ package struct TenantAccess: Sendable {
 
     package init(_ tenant: TenantConfig) {
         name = tenant.id
-        source = tenant.source
         domains = tenant.domains.map { $0.lowercased() }
         publicURL = tenant.publicURL
         lists = tenant.proxyAccess
@@ -33,9 +31,6 @@ package struct TenantAccess: Sendable {
     /// With `proxy.public_http`, `proxy.refuse_http_to_tcp` decides that for all endpoints.
     package func opensOnlyHTTP(at proxy: ServerConfig.Proxy) -> Bool { isPublic && proxy.auth.isEnabled && !proxy.visitors.isHTTPPublic }
 
-    /// A domain turns pass-through on before any tenant is stored, and that must not open a private tenant.
-    package func getsPassThrough(at proxy: ServerConfig.Proxy, hasDomain: Bool) -> Bool {
-        if source == .file { return proxy.passthrough == .on }
-        return proxy.passthrough.isEnabled && (isPublic || !hasDomain)
-    }
+    /// Pass-through checks no token, so the proxy port leaves out private tenants.
+    package func getsPassThrough(at proxy: ServerConfig.Proxy) -> Bool { proxy.passthrough.isEnabled && isPublic }
 }

@@ -41,8 +41,11 @@ public enum SharedPort {
 
     static let settings: [Setting<ServerConfig>] = [
         Setting(
-            "proxy.tls.passthrough", \.proxy.passthrough.isOn,
-            "Pass TLS through to endpoints of piko agent tls, chosen by the name that the client requests (docs/ports.md)."),
+            "proxy.tls.passthrough", \.proxy.passthrough.isEnabled,
+            """
+            Pass TLS through to endpoints of piko agent tls, chosen by the name that the client requests (docs/ports.md). Private \
+            tenants are left out.
+            """),
         Setting(
             "upstream.host", \.upstream.host, placeholder: "NAME", check: { $0.isEmpty ? nil : TenantRule.domain($0) },
             "The host name at which agents connect. With it, upstream.bind_addr can equal proxy.bind_addr: one port serves both."),

@@ -29,7 +29,7 @@ struct ServerNames {
     func proxyPassesThrough(to endpoint: String) -> Bool {
         let tenants = port.authentications.tenants
         guard let tenant = tenants.named(NameSearch.tenant(endpoint)) else { return port.config.passthrough.isEnabled }
-        return tenant.visitorAccess.getsPassThrough(at: port.config, hasDomain: tenants.hasUsers)
+        return tenant.visitorAccess.getsPassThrough(at: port.config)
     }
 
     /// Whether logins, agents, other nodes or `piko forward` connect to the name. Whoever got its connections could obtain a certificate for it,
