@@ -198,6 +198,20 @@ def test_a_device_gets_no_token(site, tmp_path):
     site.assert_applications_keep_theirs(site.endpoint)
 
 
+@pytest.mark.parametrize("way", ["mux", "direct"])
+def test_a_tenants_device_gets_no_token_of_its_tenant(site, tmp_path, way):
+    site.api("PUT", f"tenants/{way}", {"domains": [f"{way}.test"]})
+    (tmp_path / "enrol.token").write_text(succeeds("tenants", "token", way, "--fleet", "box", *site.home.control))
+    flags = ["--enrol.token-file", tmp_path / "enrol.token", "--state-dir", tmp_path / "device", "--connect.transport", way]
+    site.share("", "{device}", *flags, "--connect.tenant-id", way)
+    host, client = f"{site.endpoint}.{way}.test", site.api.token(way, role="client")
+    site.wait_for(host, 200, bearer(client))
+    besides = bearer(client, "x-piko-authorization")
+    assert not site.gets(host, f"Bearer {client}")
+    assert not site.gets(host, f"Bearer {site.api.token(way)}", besides)
+    site.assert_applications_keep_theirs(host, besides)
+
+
 @pytest.fixture
 def full_cluster(tmp_path_factory):
     """It has no room for the record of another fleet."""
@@ -314,12 +328,21 @@ def test_an_invite_of_the_old_kind_is_a_users_token_too(tmp_path_factory, progra
 
 
 @pytest.mark.parametrize("transport", ["mux"])
-def test_a_server_without_a_domain_passes_every_token_on(new_node, agent):  # noqa: F811
+def test_without_a_domain_a_tenants_service_gets_no_token_of_the_port(new_node, agent):  # noqa: F811
     tenants = [{"id": "acme", "auth": {"hmac_secret_key": KEYS["acme"]}}]
     node = new_node(workers=1, config=rules(upstream={"tenants": tenants}, proxy={"auth": {"hmac_secret_key": SECRET}}))
     agent(node, "acme", Recorder(echo), name="web")
+    assert json.loads(ask(node, "web", headers=of("acme") + bearer(token())).body) == []
+    own = bearer(token(CLIENT_KEY))
+    assert json.loads(ask(node, "web", headers=of("acme") + own + bearer(token(), "x-piko-authorization")).body) == [own[0][1]]
+
+
+@pytest.mark.parametrize("transport", ["mux"])
+def test_a_server_without_owners_passes_every_token_on(new_node, tunnel):
+    node = new_node(workers=1, config=rules(proxy={"auth": {"hmac_secret_key": SECRET}}))
+    tunnel(node, Recorder(echo), name="web")
     signed = token()
-    assert json.loads(ask(node, "web", headers=of("acme") + bearer(signed)).body) == [f"Bearer {signed}"]
+    assert json.loads(ask(node, "web", headers=bearer(signed)).body) == [f"Bearer {signed}"]
 
 
 def test_with_a_domain_a_token_for_no_endpoints_opens_none(site):

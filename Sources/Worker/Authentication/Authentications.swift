@@ -42,8 +42,8 @@ final class Authentications {
     let visitors: VisitorRules
     /// Tokens that are not accepted any more, and a list of them that is being told.
     var revoked: RevokedTokens { users.revoked }
-    /// The digests of all keys that devices without a tenant have had here. A tunnel can outlast its key.
-    private(set) var deviceKeys: Set<UInt64> = []
+    /// The digests of the keys that devices had here before the fleet's key changed. A tunnel can outlast its key.
+    private var formerDeviceKeys: Set<UInt64> = []
     private var nextRevoked: [RevokedToken] = []
     /// Changes that wait for `apply`. A nil tenant is removed.
     private var nextPorts: Ports?
@@ -67,7 +67,6 @@ final class Authentications {
         let questions = LoginQuestions(loop, supervisor: supervisor)
         visitors = VisitorRules(config.rules, nodeKey: subjectKey, tenants: tenants, hosts: hosts, questions: questions)
         configureTenants()
-        deviceKeys.formUnion(devices.keyMarks)
     }
 
     private func configureTenants() {
@@ -126,7 +125,10 @@ final class Authentications {
 
     /// Puts the stored changes into effect. Returns the tenants among them that are suspended, gone or replaced.
     func apply() -> Set<String> {
-        if let nextPorts { ports = nextPorts }
+        if let nextPorts {
+            if nextPorts.devices.config.keys != devices.config.keys { formerDeviceKeys.formUnion(devices.keyMarks) }
+            ports = nextPorts
+        }
         nextPorts = nil
         let changes = nextTenants
         nextTenants = [:]
@@ -134,7 +136,6 @@ final class Authentications {
         tenants.change(changes)
         visitors.apply()
         configureTenants()
-        deviceKeys.formUnion(devices.keyMarks)
         return Set(ended.keys)
     }
 
@@ -181,6 +182,9 @@ final class Authentications {
 
     /// Whether the tunnel's agent is an enrolled device.
     func isDevice(_ tunnel: Tunnel) -> Bool { devices.hasKey(tunnel.token.digests.key, of: tunnel.endpoint.tenant) }
+
+    /// Whether enrolled devices get their tokens with this key, or did so.
+    func isDeviceKey(_ mark: UInt64, of tenant: [UInt8]) -> Bool { devices.hasKey(mark, of: tenant) || formerDeviceKeys.contains(mark) }
 
     /// Whom requests without a valid token are counted for.
     func subject(of address: IPAddress) -> QuotaSubject { TokenSubject(key: subjectKey).strangers(address) }

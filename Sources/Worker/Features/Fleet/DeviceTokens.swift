@@ -41,8 +41,8 @@ final class DeviceTokens {
         return isDevice || !ordinary.isEnabled ? tokens(of: ordinary.port.tenant) : ordinary
     }
 
-    /// The digests of the keys of the devices that have no tenant.
-    var keyMarks: [UInt64] { isEnabled ? tokens(of: "").keyMarks : [] }
+    /// The digests of the keys that this worker has used, which covers every device that it serves.
+    var keyMarks: [UInt64] { ports.values.flatMap(\.keyMarks) }
 
     /// Whether one of the fleet's keys has this digest.
     func hasKey(_ mark: UInt64, of tenant: [UInt8]) -> Bool {

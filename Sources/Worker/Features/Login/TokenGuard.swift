@@ -1,4 +1,4 @@
-// Keeps a visitor's token in `Authorization` from a service that could open other owners' endpoints with it (docs/tokens.md).
+// Keeps a visitor's token in `Authorization` from a service that could open its neighbours' endpoints with it (docs/tokens.md).
 //
 // Each worker that passes a request on decides for itself, because the one before or after it may have other rules. It judges the
 // token and not how the request was admitted, so the rule also holds at public endpoints and for the questions of forward auth.
@@ -31,11 +31,16 @@ enum TokenGuard {
     /// Whether the service of the client's request must not get that value of `Authorization`.
     private static func withholds(_ value: Span<UInt8>, from client: ProxyConnection) -> Bool {
         let all = client.port.authentications
-        guard all.tenants.hasUsers, let endpoint = client.request.target.endpoint else { return false }
+        let tenant = client.request.target.tenant
+        // A server without owners passes every token on, as the original Piko does.
+        guard all.tenants.hasUsers || tenant != nil || isForDevice(client), let endpoint = client.request.target.endpoint else {
+            return false
+        }
         let token = value.extracting(lastWord(of: value))
         // Basic credentials and most API keys end here, because every JWT has dots.
         guard firstIndex(of: UInt8(ascii: "."), in: token, range: token.indices) < token.count else { return false }
         let now = SystemClock.unixSeconds
+        if let tenant, isForDevice(client), isAccepted(token, by: tenant, now: now) { return true }
         switch all.proxy.holder(of: token, now: now) {
         case .user: return true
         case .other: return !belongsToOperator(endpoint, of: client)
@@ -43,10 +48,19 @@ enum TokenGuard {
         }
     }
 
-    /// The map of owners learns of a fleet only after its first device has connected. So this also looks at the chosen agent's token.
+    private static func isAccepted(_ token: Span<UInt8>, by tenant: Tenant, now: UInt64) -> Bool {
+        tenant.proxy?.holder(of: token, now: now) != nil || tenant.upstream.holder(of: token, now: now) != nil
+    }
+
+    /// The map of owners learns of a fleet only after its first device has connected. So this also looks at the chosen agent.
     private static func belongsToOperator(_ endpoint: Endpoint, of client: ProxyConnection) -> Bool {
-        if let agent = client.router.route.servedBy, client.port.authentications.deviceKeys.contains(agent.token.key) { return false }
-        return client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) == .operator
+        !isForDevice(client) && client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) == .operator
+    }
+
+    /// Whether this worker has chosen an agent, and that is an enrolled device.
+    private static func isForDevice(_ client: ProxyConnection) -> Bool {
+        guard let agent = client.router.route.servedBy, let endpoint = client.request.target.endpoint else { return false }
+        return client.port.authentications.isDeviceKey(agent.token.key, of: endpoint.tenant)
     }
 
     /// A token with a wrong scheme, or with none, is worth as much to whoever gets it.
