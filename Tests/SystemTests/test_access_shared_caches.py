@@ -1,4 +1,4 @@
-"""Responses for visitors whom an endpoint's or a tenant's guard has admitted stay out of shared caches."""
+"""Responses for visitors whom a token, or an endpoint's or a tenant's guard, has admitted stay out of shared caches."""
 # ruff: noqa: F811
 
 import base64
@@ -46,7 +46,8 @@ def test_each_rule_at_each_node(clusters, tunnel):
         "everybody": ({"access": {"allow": ["0.0.0.0/0", "::/0"]}}, SHARED),
         "chosen": ({"access": NEAR, "response_headers": {"set": {"cache-control": "max-age=5"}}}, ["max-age=5", *OVERRIDES]),
     }
-    port = {"auth": {"hmac_secret_key": SECRET}, "access": {"allow": ["127.0.0.0/8"]}, "public_url": "https://*.piko.test"}
+    port = {"auth": {"hmac_secret_key": SECRET}, "public_http": True, "access": {"allow": ["127.0.0.0/8"]}}
+    port["public_url"] = "https://*.piko.test"
     config = rules(*({"match": name, **rule} for name, (rule, _) in cases.items()), proxy=port)
     nodes = clusters.start(2, workers=2, arguments=CLUSTER_KEY, config=config)
     for name in cases:
@@ -55,6 +56,38 @@ def test_each_rule_at_each_node(clusters, tunnel):
     for node in nodes * 2:
         for name, (_, expected) in cases.items():
             assert caching(ask(node, name, headers=bearer(token()))) == expected, name
+
+
+def test_the_ports_token(new_node, tunnel):
+    chosen = {"match": "chosen", "response_headers": {"set": {"cache-control": "max-age=5"}}}
+    node = new_node(workers=2, config=rules(chosen, proxy={"auth": {"hmac_secret_key": SECRET}}))
+    for name, expected in ("web", PRIVATE), ("chosen", ["max-age=5", *OVERRIDES]):
+        tunnel(node, cacheable(), name=name)
+        for field in "Authorization", "x-piko-authorization":
+            assert caching(ask(node, name, headers=bearer(token(), field))) == expected, name
+
+
+def test_a_page_varies_with_the_headers_that_chose_its_endpoint(clusters, tunnel):
+    ours = "x-piko-endpoint, x-piko-tenant-id"
+    cases = {
+        "none": ([], ours),
+        "two": (["Accept", "Cookie, Origin"], f"Accept, Cookie, Origin, {ours}"),
+        "empty": ([""], ours),
+        "all": (["*"], "*"),
+        "removed": (["*"], ours),
+    }
+    config = rules({"match": "removed", "response_headers": {"remove": ["Vary", "X-Last"]}}, proxy={"routes": ["routed.piko.test=none"]})
+    nodes = clusters.start(2, workers=2, arguments=CLUSTER_KEY, config=config)
+    for name, (values, _) in cases.items():
+        headers = [("Cache-Control", SHARED[0]), *(("vary", value) for value in values), ("X-Last", "1")]
+        tunnel(nodes[0], agents.Recorder(lambda _, headers=headers: http1.response(headers=headers)), name=name)
+    wait_until(lambda: len(endpoints(nodes[1], nodes[0].id) or ()) == len(cases), 20 * SLOW)
+    for node in nodes * 2:
+        for name, (_, expected) in cases.items():
+            answer = ask(node, "gateway", headers=[("x-piko-endpoint", name)])
+            assert (answer.all("vary"), answer.all("cache-control")) == ([expected], SHARED[:1]), name
+        assert ask(node, "two").all("vary") == cases["two"][0]
+        assert not ask(node, "routed", headers=[("x-piko-endpoint", "two")]).has("vary")
 
 
 def test_a_login_but_not_its_public_paths(site, provider):
@@ -72,14 +105,15 @@ def test_a_tenants_guards(new_node, agent, is_port_public):
         "keyed": ({"proxy_auth": {"hmac_secret_key": SECRET}}, PRIVATE),
         "office": ({"public": True, "proxy_access": NEAR}, PRIVATE),
         "open": ({"public": True, "proxy_access": {"deny": ["192.0.2.1"]}}, SHARED),
-        "keyless": ({}, PRIVATE if is_port_public else SHARED),
+        "keyless": ({}, PRIVATE),
     }
     tenants = [{"id": name, "auth": {"hmac_secret_key": KEYS["acme"] + name}, **keys} for name, (keys, _) in cases.items()]
     port = {"auth": {"hmac_secret_key": SECRET}, "public_http": is_port_public}
     node = new_node(workers=1, config=rules(upstream={"tenants": tenants}, proxy=port))
     for name, (_, expected) in cases.items():
         agent(node, name, cacheable(), name="web", key=KEYS["acme"] + name)
-        assert caching(ask(node, "web", headers=of(name) + bearer(token()))) == expected, name
+        answer = ask(node, "web", headers=of(name) + bearer(token()))
+        assert caching(answer) == expected and "x-piko-tenant-id" in answer.get("vary"), name
 
 
 def test_an_agents_guards(new_node, program, service, tmp_path, transport):

@@ -287,7 +287,13 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         Visit.editResponse(self, head, bytes)
         if affinityMode == .cookie { AffinityCookie.keepPrivate(head, bytes, for: self, isSetHere: setsCookie) }
+        if isChosenByHeader, summary.firstByte != nil, status != 101 { EndpointVary.add(to: &responseEdits, of: head, bytes) }
         if port.telemetry.accessLog.keepsResponses, !isRelayed { report.keep(head, bytes) }
+    }
+
+    /// Whether a header of this worker's client has chosen the endpoint. Headers can't lead away from a route.
+    private var isChosenByHeader: Bool {
+        (head.contains(.xPikoEndpoint) || head.contains(.xPikoTenant)) && routed == nil && request.origin.needsAdmission
     }
 
     override func willRefuse(_ error: HTTPError) {

@@ -1,25 +1,18 @@
-// Decides which responses a shared cache in front must not store (docs/visitors.md). The guards of a whole port don't count,
-// because they often admit just that cache.
+// Decides which responses a shared cache in front must not store (docs/visitors.md). A whole port's address list and client
+// certificates don't count, because they often admit just that cache.
 
 import PikoServerSettings
 import PikoTransport
 import PikoWire
 
-/// Marks the responses for visitors whom an endpoint's or a tenant's guard has admitted.
+/// Marks the responses for visitors whom a token, or an endpoint's or a tenant's guard, has admitted.
 enum CacheGuard {
     /// Only the worker that has the client marks a response.
     static func check(_ head: borrowing Head, _ bytes: Span<UInt8>, for client: ProxyConnection) {
-        guard hasPassedTenantsGuard(client) || hasPassedRule(client) else { return }
+        let isGuarded = client.request.permission != nil || client.request.target.tenant?.hasAllowList == true || hasPassedRule(client)
+        guard isGuarded else { return }
         guard client.request.origin.needsAdmission, client.request.visit?.policy.decidesCaching != true else { return }
         PrivateResponse.mark(&client.responseEdits, of: head, bytes)
-    }
-
-    private static func hasPassedTenantsGuard(_ client: ProxyConnection) -> Bool {
-        guard let tenant = client.request.target.tenant else { return false }
-        if tenant.hasAllowList { return true }
-        // A tenant without keys uses the port's. On a public port, those guard only such tenants.
-        let isTokenForTenant = tenant.proxy != nil || client.port.config.visitors.isHTTPPublic
-        return isTokenForTenant && client.request.permission != nil
     }
 
     private static func hasPassedRule(_ client: ProxyConnection) -> Bool {
