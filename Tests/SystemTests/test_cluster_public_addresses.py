@@ -13,7 +13,7 @@ from support.machines import network  # noqa: F401
 
 PUBLIC, OTHER_PUBLIC, THIRD_PUBLIC, PRIVATE = "11.1.0", "11.2.0", "11.3.0", "10.4.0"
 KEY = "0123456789abcdef0123456789abcdef"
-HIDDEN = ["/status/cluster/nodes", "/status/upstream/endpoints", "/status/node?forward=local", "/api/v1/users"]
+HIDDEN = ["/status/cluster/nodes", "/status/upstream/endpoints", "/status/node?forward=local", "/api/v1/users", "/metrics"]
 
 
 def get(client, server, target, port=8002, **more):
@@ -78,7 +78,7 @@ def test_the_status_is_hidden_from_public_addresses(network):
         assert get(stranger, server, target, headers=[("Authorization", f"Bearer {key[:-2]}00")]).status == 401, target
         assert get(stranger, server, target, headers=[("Authorization", f"Bearer {key}")]).status == 200, target
         assert get(neighbour, server, target).status == 200, target
-    assert [get(stranger, server, target).status for target in ("/health", "/ready", "/metrics")] == [200, 200, 200]
+    assert [get(stranger, server, target).status for target in ("/health", "/ready")] == [200, 200]
 
 
 @pytest.mark.parametrize(

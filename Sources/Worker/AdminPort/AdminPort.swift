@@ -45,7 +45,7 @@ final class AdminPort: Port {
 
     /// Whether the client needs an admin key for the route, although the port has no guard.
     func hides(_ route: AdminRoute?, from peer: PeerAddress) -> Bool {
-        guard hidesStatusFromPublic, let route, !route.isOpen, route != .metrics else { return false }
+        guard hidesStatusFromPublic, let route, !route.isOpen else { return false }
         return peer.ip?.isPublic == true && !nodes.isMember(peer)
     }
 
