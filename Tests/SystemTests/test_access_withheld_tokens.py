@@ -362,3 +362,14 @@ def test_with_a_domain_a_token_for_no_endpoints_opens_none(site):
             with site.home.connect(host if host == DOMAIN else f"any.{DOMAIN}") as client:
                 answer = client.request("GET", target, [*headers, *bearer(token(key, piko=claim))], host=host)
             assert (answer.status == 401) == bool(claim), (host, target, claim, answer.status)
+
+
+def test_only_a_rule_sets_the_forwarded_port_and_ssl(site):
+    rule = {"match": "ruled", "request_headers": {"set": {"X-Forwarded-Port": "443"}}}
+    site.api("PUT", "tenants/ports", {"domains": ["ports.test"], "public": True, "endpoints": [rule]})
+    for name, expected in ("plain", []), ("ruled", ["443"]):
+        requests = site.share_as_tenant("ports", name)
+        site.wait_for(f"{name}.ports.test")
+        for node in site.cluster.nodes * 4:
+            visit(node, f"{name}.ports.test", [("X-Forwarded-Port", "1"), ("X-Forwarded-Ssl", "off")])
+            assert (requests[-1].all("x-forwarded-port"), requests[-1].all("x-forwarded-ssl")) == (expected, [])

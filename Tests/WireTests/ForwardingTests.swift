@@ -40,6 +40,19 @@ import PikoWire
         #expect(written == "GET / HTTP/1.1\r\nHost: a:80\r\n\(expected)\r\n")
     }
 
+    /// Behind a sibling or node, a rule may have set them.
+    @Test(arguments: ["X-Forwarded-Port: 1\r\n", "x-forwarded-ssl: on\r\n"], [Forwarding.append, .extend, .replace])
+    func keepsPortAndSSLOnlyFromWhoeverCounts(field: String, forwarding: Forwarding) {
+        for comesFromOurs in [false, true] {
+            let written = HTTP1WriterTests.rewritten("GET / HTTP/1.1\r\nHost: a\r\n\(field)\r\n") {
+                $0.forwarding = forwarding
+                $0.comesFromOurs = comesFromOurs
+            }
+            let kept = comesFromOurs || forwarding != .replace ? field : ""
+            #expect(written == "GET / HTTP/1.1\r\nHost: a\r\n\(kept)\r\n")
+        }
+    }
+
     @Test func saysHowAnIPv6ClientCame() {
         let written = HTTP1WriterTests.rewritten("GET / HTTP/1.1\r\nHost: a\r\n\r\n") {
             $0.client = latin1("2001:db8::9")

@@ -35,7 +35,7 @@ public struct RequestRewrite: Sendable {
     public var client: [UInt8] = []
     /// What becomes of what the request says about how it came.
     public var forwarding = Forwarding.append
-    /// Whether a sibling or node sent the request, and so has judged its X-Forwarded-Prefix.
+    /// Whether a sibling or node sent the request, and so has judged its X-Forwarded-Prefix, -Port and -Ssl. A rule may have set them.
     public var comesFromOurs = false
     /// Whether this hop counts for CDN-Loop and Max-Forwards. A whole cluster counts once.
     public var countsAsPass = false
@@ -127,6 +127,7 @@ public enum HeadWriter {
             case .xForwardedFor, .xForwardedProto, .xForwardedHost, .forwarded, .xRealIP:
                 rewrite.client.isEmpty || rewrite.forwarding.keeps(field.known)
             case .xForwardedPrefix: stripped == 0 && (rewrite.comesFromOurs || rewrite.forwarding != .replace)
+            case .xForwardedPort, .xForwardedSSL: rewrite.comesFromOurs || rewrite.forwarding != .replace
             case .cdnLoop: !marksPass && !field.isConnectionNamed
             case .xPikoAuthorization: rewrite.keepsAuthorization
             case .xPikoEndpoint: rewrite.keepsEndpoint && rewrite.routed == nil

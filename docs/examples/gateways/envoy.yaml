@@ -24,7 +24,7 @@ static_resources:
                 stream_idle_timeout: 3600s
                 upgrade_configs: [{upgrade_type: websocket}]
                 route_config:
-                  request_headers_to_remove: [x-forwarded-host, x-forwarded-prefix, x-real-ip, forwarded]
+                  request_headers_to_remove: [x-forwarded-host, x-forwarded-prefix, x-forwarded-port, x-forwarded-ssl, x-real-ip, forwarded]
                   virtual_hosts:
                     - name: agents
                       domains: [piko.example.com]

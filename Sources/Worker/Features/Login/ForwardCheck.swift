@@ -40,7 +40,8 @@ final class ForwardCheck: Channel {
     private static let withheld = [
         "host", "content-length", "transfer-encoding", "connection", "upgrade", "expect", "te", "trailer", "max-forwards", "forwarded",
         "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-forwarded-method", "x-forwarded-uri", "x-forwarded-port",
-        "x-forwarded-prefix", "x-real-ip", "x-original-url", "x-original-uri", "x-original-method", "x-auth-request-redirect",
+        "x-forwarded-prefix", "x-forwarded-ssl", "x-real-ip", "x-original-url", "x-original-uri", "x-original-method",
+        "x-auth-request-redirect",
     ].map(FieldEdits.name)
     /// A check verifies these. Any other copied field states an identity, which a check might trust or echo.
     private static let credentials = ["authorization", "proxy-authorization", "cookie", "x-api-key"]
