@@ -98,7 +98,7 @@ final class Reception {
         if number == port.config.bindAddress.port {
             return ServerNames(port).proxyPassesThrough(to: endpoint) && entrances.mayConnect(.proxy, peer)
         }
-        // The clients of a port that a reload has closed or moved may finish.
+        // `RemovedPorts` judges the clients of a port that a reload has closed or moved.
         guard let tcp = tcpPorts.first(where: { $0.config.address.numbers.contains(number) }) else { return true }
         let owners = port.hosts.places.map
         if tcp.config.route == .endpoint, owners.owner(ofEndpoint: tcp.config.endpointID) != owners.owner(ofEndpoint: endpoint) {
