@@ -16,7 +16,10 @@ enum CacheGuard {
     }
 
     private static func hasPassedRule(_ client: ProxyConnection) -> Bool {
-        guard let policy = client.request.visit?.policy else { return false }
+        guard let visit = client.request.visit else { return false }
+        // The service learns the visitor's name also on a public path, in headers that the cache never sees.
+        if visit.visitor != nil { return true }
+        let policy = visit.policy
         if policy.requiresToken || policy.hasAllowList { return true }
         for rule in policy.rules {
             if rule.hasForwardAuth { return true }
