@@ -80,7 +80,9 @@ final class ForwardCheck: Channel {
         check.timer?.schedule(after: timeout)
         let isSecure = client.forwarding == .replace || !head.contains(.xForwardedProto) ? client.isSecure : saysHTTPS(head, bytes)
         let arrival = Arrival(listener: .proxy, peer: visit.address.map { PeerAddress(ip: $0, port: 0) } ?? origin.peer)
-        let asker = ProxyConnection(port, arrival, channel: check, input: check.question(to: name, head, bytes, isSecure: isSecure))
+        let supplied = visit.edits.added + TokenGuard.line(of: visit.authorizations, to: target, for: client)
+        let asker = ProxyConnection(
+            port, arrival, channel: check, input: check.question(to: name, head, bytes, adding: supplied, isSecure: isSecure))
         asker.isSecure = isSecure
         port.connections.track(asker)
         asker.start()
@@ -109,7 +111,10 @@ final class ForwardCheck: Channel {
     }
 
     /// The client's fields after the header rules. X-Forwarded-For is added when the question is sent on.
-    private func question(to name: String, _ head: borrowing Head, _ bytes: Span<UInt8>, isSecure: Bool) -> ByteBuffer {
+    /// `supplied`: the lines that rules and earlier checks add.
+    private func question(to name: String, _ head: borrowing Head, _ bytes: Span<UInt8>, adding supplied: [UInt8], isSecure: Bool)
+        -> ByteBuffer
+    {
         let (host, tenant) = (head.hostRange.map { BrowserRequest.text(bytes, $0) } ?? "", NameSearch.tenant(name))
         var text = ByteBuffer()
         text.append("GET \(rule.config.forwardAuth.path) HTTP/1.1\r\nHost: \(host)\r\nx-piko-endpoint: \(NameSearch.ownName(name))\r\n")
@@ -136,7 +141,7 @@ final class ForwardCheck: Channel {
         }
         // The rule's own service gets the values that another owner's service does not.
         let values = rule.isForOwner ? [] : rule.request.lines.flatMap(\.line)
-        let added = (client.map(visit.allEdits)?.added ?? []) + values + HiddenFields.field(visit.policy.hiddenNames)
+        let added = supplied + values + HiddenFields.field(visit.policy.hiddenNames)
         text.append(added.span)
         text.append("\r\n")
         return text

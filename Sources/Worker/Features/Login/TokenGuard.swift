@@ -17,7 +17,8 @@ enum TokenGuard {
     static func removingToken(of client: ProxyConnection, besides others: FieldEdits?) -> FieldEdits? {
         // The parser refuses a second such field.
         guard let field = client.head.fields.first(where: { $0.known == .authorization }) else { return others }
-        guard client.withHeadBytes({ withholds($0.extracting(field.value), from: client) }), !isSetByRule(client) else { return others }
+        let isWithheld = client.withHeadBytes { withholds($0.extracting(field.value), from: client.request.target, client) }
+        guard isWithheld, !isSetByRule(client) else { return others }
         var edits = others ?? FieldEdits()
         edits.dropped = Set(edits.dropped + [field.name.lowerBound]).sorted()
         return edits
@@ -25,22 +26,25 @@ enum TokenGuard {
 
     /// A line of `Authorization` with the last value that the service may get, or nothing. A request may have only one such line.
     static func line(of values: [[UInt8]], for client: ProxyConnection) -> [UInt8] {
-        values.last { !withholds($0.span, from: client) }.map { Array("Authorization: ".utf8) + $0 + [0x0d, 0x0a] } ?? []
+        values.isEmpty ? [] : line(of: values, to: client.request.target, for: client)
+    }
+
+    /// The same for a phase, which can't read `client.request` because it is changing it.
+    static func line(of values: [[UInt8]], to target: EndpointResolver, for client: ProxyConnection) -> [UInt8] {
+        values.last { !withholds($0.span, from: target, client) }.map { Array("Authorization: ".utf8) + $0 + [0x0d, 0x0a] } ?? []
     }
 
     /// Whether the service of the client's request must not get that value of `Authorization`.
-    private static func withholds(_ value: Span<UInt8>, from client: ProxyConnection) -> Bool {
+    private static func withholds(_ value: Span<UInt8>, from target: EndpointResolver, _ client: ProxyConnection) -> Bool {
+        guard let endpoint = target.endpoint else { return false }
         let all = client.port.authentications
-        let tenant = client.request.target.tenant
         // A server without owners passes every token on, as the original Piko does.
-        guard all.tenants.hasUsers || tenant != nil || isForDevice(client), let endpoint = client.request.target.endpoint else {
-            return false
-        }
+        guard all.tenants.hasUsers || target.tenant != nil || isDevice(endpoint, of: client) else { return false }
         let token = value.extracting(lastWord(of: value))
         // Basic credentials and most API keys end here, because every JWT has dots.
         guard firstIndex(of: UInt8(ascii: "."), in: token, range: token.indices) < token.count else { return false }
         let now = SystemClock.unixSeconds
-        if let tenant, isForDevice(client), isAccepted(token, by: tenant, now: now) { return true }
+        if let tenant = target.tenant, isDevice(endpoint, of: client), isAccepted(token, by: tenant, now: now) { return true }
         switch all.proxy.holder(of: token, now: now) {
         case .user: return true
         case .other: return !belongsToOperator(endpoint, of: client)
@@ -54,12 +58,12 @@ enum TokenGuard {
 
     /// The map of owners learns of a fleet only after its first device has connected. So this also looks at the chosen agent.
     private static func belongsToOperator(_ endpoint: Endpoint, of client: ProxyConnection) -> Bool {
-        !isForDevice(client) && client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) == .operator
+        !isDevice(endpoint, of: client) && client.port.hosts.places.map.owner(ofEndpoint: endpoint.name) == .operator
     }
 
     /// Whether this worker has chosen an agent, and that is an enrolled device.
-    private static func isForDevice(_ client: ProxyConnection) -> Bool {
-        guard let agent = client.router.route.servedBy, let endpoint = client.request.target.endpoint else { return false }
+    private static func isDevice(_ endpoint: Endpoint, of client: ProxyConnection) -> Bool {
+        guard let agent = client.router.route.servedBy else { return false }
         return client.port.authentications.isDeviceKey(agent.token.key, of: endpoint.tenant)
     }
 
