@@ -93,7 +93,7 @@ package struct AccessReport: Document {
 
     package init() {}
 
-    package var isEmpty: Bool { changes.isEmpty && unchecked == 0 && unreachable.isEmpty }
+    package var isEmpty: Bool { changes.isEmpty && stillOpen.isEmpty && unchecked == 0 && unreachable.isEmpty }
 
     package mutating func map(_ fields: inout Fields) {
         fields.map("changes", &changes, "An endpoint can be in several.")

@@ -48,7 +48,7 @@ def test_a_report_names_the_port_that_stays_open(joined, program, service):
         return succeeds(*words, "--dry-run", "--output", "table", *node.control)
 
     said = report("tenants", "put", "acme", "--public=false")
-    assert "Now need a token" in said and "Still public:\n  acme/db, by tcp://" in said and f":{port}\n" in said
+    assert "Still public:\n  acme/db, by tcp://" in said and f":{port}\n" in said
     assert "Still public" not in report("rules", "add", "acme/db", "--require-token")
 
 

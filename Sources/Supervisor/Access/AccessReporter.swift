@@ -36,12 +36,15 @@ final class AccessReporter {
         }
 
         func compare(_ name: String) {
-            func entries(in map: AccessMap) -> [EntryPoint] { map.exposure(of: map.facts(of: name, before.offers)).all }
-            let old = entries(in: before.map)
-            let new = entries(in: after)
+            let oldFacts = before.map.facts(of: name, before.offers)
+            let newFacts = after.facts(of: name, before.offers)
+            let old = before.map.exposure(of: oldFacts).all
+            let new = after.exposure(of: newFacts).all
             let effects = comparison.effects(from: old, to: new)
             let getsGuard = effects.keys.contains { [.needsToken, .needsLogin, .narrowed].contains($0) }
-            if getsGuard { tally.countEntriesLeftOpen(to: name, before: old, after: new) }
+            // That changes nothing for a TCP endpoint, but the operator may expect it to close the endpoint's port.
+            let turnsPrivate = oldFacts.tenant?.isPublic == true && newFacts.tenant?.isPublic == false
+            if getsGuard || turnsPrivate { tally.countEntriesLeftOpen(to: name, before: old, after: new) }
             tally.count(name, of: before.map.owners.owner(ofEndpoint: name), effects)
         }
     }
