@@ -103,12 +103,13 @@ def no_address_watch(inboxes, monkeypatch):
 def test_a_stalled_share_holds_at_most_32_mib(inboxes, no_address_watch, monkeypatch):
     async def stall(stream):
         piece = await stream.read()
-        await asyncio.sleep(DEADLINE, piece)
+        await asyncio.sleep(4 * DEADLINE, piece)
 
     monkeypatch.setattr(inboxes, "PATIENCE_SECONDS", 0.05)
     tracemalloc.start()
     try:
-        resets = asyncio.run(asyncio.wait_for(fill_windows(inboxes, 1000, stall, lambda resets: len(resets) >= 872), DEADLINE))
+        # Tracing makes this several times slower than the other tests here.
+        resets = asyncio.run(asyncio.wait_for(fill_windows(inboxes, 1000, stall, lambda resets: len(resets) >= 872), 4 * DEADLINE))
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

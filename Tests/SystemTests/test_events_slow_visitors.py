@@ -85,8 +85,10 @@ def test_without_an_id_an_error_has_none(new_node, transport):
 
 
 def distrust(address, _):
+    # This context trusts nobody. Loading the system's authorities can take longer than the server waits.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     with socket.create_connection(address) as raw, pytest.raises(ssl.SSLError):
-        ssl.create_default_context().wrap_socket(raw, server_hostname="shop.piko.localhost")
+        context.wrap_socket(raw, server_hostname="shop.piko.localhost")
 
 
 def stall_in_hello(address, _):
