@@ -132,7 +132,9 @@ def test_a_removal_closes_connections_at_a_node_that_shuts_down(team, program, s
     api, node = admin_of(team.add()), team.add("--grace-period", "10m", "--shutdown-delay", delay)
     api("PUT", "tenants/acme", {"public": True})
     node.agent(program, api.token("acme"), "tcp", "db", service(agents.echo).port, "--connect.tenant-id", "acme")
+    invite = api("POST", "users/ada/invites", {"reach": ["acme/db"]})["token"]
     upgrade = [("Connection", "Upgrade"), ("Upgrade", "piko-raw/1"), ("x-piko-tenant-id", "acme")]
+    upgrade.append(("Authorization", f"Bearer {invite}"))
 
     def is_closed():
         with socket.socket() as probe:
