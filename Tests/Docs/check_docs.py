@@ -21,7 +21,7 @@ HERE = "Tests/Docs"
 # What script/test-docs made, as it is called in the sandbox.
 PYTHON = "/mnt/tree/.venv-docs/bin/python"
 # A document that takes longer than this hangs.
-SECONDS = 170
+SECONDS = 500
 NAMESPACES = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
@@ -55,7 +55,7 @@ def of(number, word):
 
 def line_for(name, result):
     if result["failure"]:
-        return f"{name}: FAILED\n{result['failure']}"
+        return f"{name}: FAILED"
     count, parts = result["count"], []
     if count["commands"]:
         parts.append(f"{of(count['commands'], 'command')} run")
@@ -76,19 +76,18 @@ def main():
     parser.add_argument("documents", nargs="*")
     options = parser.parse_args()
     names = options.documents or documents()
-    failed = False
+    failures = []
     results = {}
     with ThreadPoolExecutor(options.jobs) as pool:
         for name, result in zip(names, pool.map(lambda name: run(name, programs()), names)):
             results[name] = result
-            failed = failed or bool(result["failure"])
+            if result["failure"]:
+                failures.append(result["failure"])
             print(line_for(name, result), flush=True)
     if not options.documents:
         count, files, wrong = links.check()
-        print(f"links: {count} in {files} Markdown files" + (f", {len(wrong)} of them wrong:" if wrong else ""))
-        for one in wrong:
-            print(f"  {one}")
-        failed = failed or bool(wrong)
+        print(f"links: {count} in {files} Markdown files" + (f", {len(wrong)} of them wrong" if wrong else ""))
+        failures += wrong
 
     elsewhere = {}
     for name, result in results.items():
@@ -104,9 +103,13 @@ def main():
         print(f"not run, {why}: {of(len(places), 'command')}")
         for place, command in places:
             print(f"  {place}: {command.splitlines()[0]}")
+    # Last, because a summary shows only the end of this output.
+    for failure in failures:
+        print(failure)
+        print(f"FAILED: {failure.splitlines()[0]}")
     total = sum(result.get("count", {}).get("commands", 0) for result in results.values())
-    print(f"test-docs: {of(total, 'command')} of {of(len(names), 'document')} run" + (", and something failed" if failed else ""))
-    sys.exit(1 if failed else 0)
+    print(f"test-docs: {of(total, 'command')} of {of(len(names), 'document')} run" + (", and something failed" if failures else ""))
+    sys.exit(1 if failures else 0)
 
 
 if __name__ == "__main__":

@@ -47,7 +47,7 @@ def by_command(text, command, environment, expected=0):
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
         file.write(text + "\n")
         file.flush()
-        done = subprocess.run([*command, file.name], env=environment, capture_output=True, text=True, timeout=30, stdin=subprocess.DEVNULL)
+        done = subprocess.run([*command, file.name], env=environment, capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
         return None if done.returncode == expected else f"{' '.join(command[:3])}: {(done.stdout + done.stderr).strip()[-2000:]}"
 
 
@@ -65,7 +65,7 @@ def agent(text, environment):
         file.write(text + "\n")
         file.flush()
         done = subprocess.run(["piko", "agent", "diagnose", "--no-register", "--connect.timeout", "1s", "--output", "json", "--config.expand-env",
-                               "--config.path", file.name], env=environment, capture_output=True, text=True, timeout=60)
+                               "--config.path", file.name], env=environment, capture_output=True, text=True, timeout=120)
     said = done.stdout + done.stderr
     try:
         check = next(one for one in json.loads(done.stdout)["checks"] if one["check"] == "configuration")

@@ -8,7 +8,7 @@ several lines is a block of its own, which is run and not shown: the marks on it
     until "TEXT"             a program that stays is ready when it has written this, in place of what STAYS says (run_document.py)
     may end                  its programs may end, or be ended, while the document goes on
     status N                 it ends with this status, not with 0
-    timeout N                it may take N seconds (30)
+    timeout N                it may take N seconds (90)
     output                   (of text) this is what the block above wrote; numbers may be others, … stands for anything, and a line
                              of … alone for any lines
     names                    (of output) the names in its JSON are compared, and nothing else

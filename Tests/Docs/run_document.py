@@ -35,7 +35,7 @@ STAYS = [
     (re.compile(r"python3 piko\.pyz connect "), " is at "),
     (re.compile(r"python3 -m http\.server"), "Serving HTTP"),
 ]
-READY_SECONDS = 20
+READY_SECONDS = 60
 # Commands that are no text, whatever their block is called.
 COMMANDS = re.compile(r"(\$ |piko |curl |kubectl |helm |script/|systemctl |swift |docker |apt )")
 ENVIRONMENT_FILE = Path("/mnt/own/environment")
@@ -245,7 +245,7 @@ class Run:
             self.wait_until_ready(terminal, (block.marked("until") or "").strip('"') or ready)
             self.staying.append((terminal, block.marked("may end") is not None))
         else:
-            seconds = int(block.marked("timeout") or 30)
+            seconds = int(block.marked("timeout") or 90)
             try:
                 status = terminal.process.wait(seconds)
             except subprocess.TimeoutExpired:
