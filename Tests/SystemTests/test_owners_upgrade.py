@@ -23,6 +23,7 @@ class Cluster(Steps):
     node_count = 3
 
     def fill(self):
+        self.model.may_run_previous_release = True
         changes = self.changes
         node = self.node
         self.ada = changes.add(node, Kind.USER, "ada")

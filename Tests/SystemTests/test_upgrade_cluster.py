@@ -155,7 +155,9 @@ class Site:
         for node in self.nodes.values():
             wait_until(lambda node=node: totals(node) == expected, 15 * SLOW, lambda node=node: f"{totals(node)} is {expected}", 0.2)
         for tenant, service in self.services.items():
-            assert len(service.handler.requests) == expected[tenant]["requests"]
+            # Busy POSTs make the agent probe its service with two OPTIONS.
+            methods = Counter(request.method for request in service.handler.requests)
+            assert methods["POST"] == expected[tenant]["requests"], methods
 
 
 def upgrade_in_place(site, node):

@@ -236,6 +236,7 @@ class Model:
     routes: dict[str, Gift] = field(default_factory=dict)  # the operator's, by host
     secrets: dict[str, Gift] = field(default_factory=dict)  # by header value
     shut_ports: str = ""  # those that refuse the street: "proxy" or "tcp"
+    may_run_previous_release: bool = False  # its nodes ask no token for a public tenant's stream
 
     def living(self, *kinds: Kind) -> list[Owner]:
         return [owner for owner in self.owners if not owner.has_ended and owner.kind in (kinds or Kind)]
