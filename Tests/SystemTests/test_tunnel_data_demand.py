@@ -90,6 +90,16 @@ def test_overlapping_requests_share_the_session_and_lone_ones_do_not(new_node, r
         wait_until(lambda: requests_on_data_connections(node, client, host) == 30, 30 * SLOW, "a shortcut")
 
 
+def test_requests_that_overlap_only_at_the_server_open_no_more_connections(new_node, real_agent, service, endpoint, host):
+    node = new_node(workers=1, tls=True)
+    real_agent(node.upstream, "http", endpoint, service().port, *AUTO, "--access-log.disable")
+    with Connection(node.proxy, timeout=30 * SLOW) as first, Connection(node.proxy, timeout=30 * SLOW) as second:
+        wait_until(lambda: requests_on_data_connections(node, first, host) == 30, 30 * SLOW, "a shortcut")
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(lambda client: requests_on_data_connections(node, client, host, 2_000), [first, second]))
+        assert data_connections(node) <= 6
+
+
 def test_a_replica_with_data_connections_makes_no_shortage_of_the_others_choice(new_node, peers, endpoint, host, transport):
     node = new_node(workers=1)
     sessions = [peers.call(agents.Agent.connect(node.upstream, endpoint, agents.Recorder(), headers=[direct.OFFER])) for _ in range(2)]

@@ -27,7 +27,7 @@ final class DataPool {
     private var isZeroCopy = false
     /// Whether it marks the requests that came through another worker or node.
     private var marksDetours = false
-    /// The unused connections at the session's worker. Other workers send a visitor there if they have none themselves.
+    /// The connections at the session's worker, and with zero-copy only the unused ones. Other workers send a visitor there if they have none.
     private var atHome: Set<ObjectIdentifier> = []
     /// The connections of the last session that have carried nothing yet, and when each opened.
     private var unused: [ObjectIdentifier: Instant] = [:]
@@ -117,8 +117,10 @@ final class DataPool {
     /// A stream or an exchange came through the session. `isAlone`: no other runs there.
     func sessionWasUsed(tookDetour: Bool, isAlone: Bool) {
         if service.isHTTP { demand.noteRequest(now: loop.now) }
-        // The server sends overlapping requests of the session's own worker that way by choice.
-        let wasChosen = marksDetours && !tookDetour && !(isAlone && machine.busy == 0)
+        // The server sends overlapping requests of the session's own worker that way by choice. Such a request can arrive after the other
+        // has ended here. So one that runs alone proves nothing if that worker has a connection.
+        let lackedShortcut = tookDetour || isAlone && machine.busy == 0 && atHome.isEmpty
+        let wasChosen = marksDetours && !lackedShortcut
         if level >= (wasChosen ? .heavy : .busy) { missed() }
     }
 

@@ -355,10 +355,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let namesVisitors = offers(Direct.visitor)
         if namesVisitors { answer.append(visitorKeyField(endpoint)) }
         let mayLeaveTLS = offersZeroCopy && (self.channel as? TLSChannel)?.facts?.agreedOnZeroCopy == true
-        if mayLeaveTLS {
-            let isHome = endpoint.hasSession(of: credential.agent)
-            answer.append("x-piko-transport: \(Direct.zeroCopy)\(isHome ? ", \(Direct.home)" : "")\r\n")
-        }
+        var elements: [String] = mayLeaveTLS ? ["\(Direct.zeroCopy)"] : []
+        if endpoint.hasSession(of: credential.agent) { elements.append("\(Direct.home)") }
+        if !elements.isEmpty { answer.append("x-piko-transport: \(elements.joined(separator: ", "))\r\n") }
         answer.append("\r\n")
         let purpose = DataPurpose(mayLeaveTLS: mayLeaveTLS, isShortcut: offers(Direct.shortcut))
         var leftover = ByteBuffer()
