@@ -74,6 +74,17 @@ def test_a_trusted_proxys_list_keeps_its_length(new_node, real_agent, service, r
     assert told(recorder.requests[-1]) == told(recorder.requests[0])
 
 
+@pytest.mark.parametrize("server_flags", [[], ["--proxy.affinity", "address"]])
+def test_a_proxy_that_names_its_visitor_only_in_real_ip_is_not_taken_for_the_visitor(new_node, real_agent, service, recorder, endpoint, host, server_flags):
+    node = new_node(arguments=["--trusted-proxies", "127.0.0.1", *server_flags])
+    real_agent(node.upstream, "http", endpoint, service(recorder).port)
+    for source, expected in ("127.0.0.1", "203.0.113.7"), ("127.0.1.2", "127.0.1.2"):
+        with Connection(node.proxy, DEADLINE, source=source) as client:
+            for headers, real_ip in ([("X-Real-IP", "203.0.113.7")], expected), ([], source):
+                assert client.request("GET", "/", headers, host=host).status == 200
+                assert recorder.requests[-1].all("x-real-ip") == [real_ip]
+
+
 @pytest.mark.parametrize("server_flags, agent_flags", [([], []), (["--proxy.affinity", "address"], []), (JUDGED, ["--forwarded-for", "server"])])
 def test_the_server_is_named_on_request_or_if_it_judges_no_proxies(new_node, real_agent, service, recorder, endpoint, host, server_flags, agent_flags):
     node = new_node(arguments=server_flags)

@@ -67,6 +67,11 @@ struct ForwardedVisitor {
         realIPField.append(0x0a)
     }
 
+    /// Whether a trusted proxy has named the visitor only in X-Real-IP. The server then knows only that proxy's address.
+    static func isOnlyInRealIP(_ head: Head, _ bytes: Span<UInt8>) -> Bool {
+        head.contains(.xRealIP) && lastForwarded(head, bytes) == head.firstValue(of: .xForwardedFor)
+    }
+
     /// Leaves out the X-Real-IP that a proxy before the server has passed on.
     static func removingRealIP(_ head: Head, besides others: FieldEdits?) -> FieldEdits {
         var edits = others ?? FieldEdits()

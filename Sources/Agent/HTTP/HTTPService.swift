@@ -443,12 +443,14 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             return true
         }
         if isStated {
-            ExchangeRules.set(self, ownFields: forwarded.realIPField)
+            if !keepsRealIP { ExchangeRules.set(self, ownFields: forwarded.realIPField) }
         } else if !forwarded.realIPField.isEmpty {
             forwarded = ForwardedVisitor()
             clientHost = Array(owner.peerHost.utf8)
         }
     }
+
+    private var keepsRealIP: Bool { withHeadBytes { ForwardedVisitor.isOnlyInRealIP(head, $0) } }
 
     private func isLastVisitor(_ address: Span<UInt8>) -> Bool {
         let host = clientHost
@@ -460,7 +462,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         if listener.settings.link != nil { edits = withHeadBytes { [edits] in LinkCookie.removing(head, $0, besides: edits) } }
         if let gate = service.settings.gate { edits = withHeadBytes { [edits] in gate.removingKeys(head, $0, besides: edits) } }
         if let visitor { edits = VisitorAddress.edits(naming: visitor, head, besides: edits) }
-        if head.contains(.xRealIP), !forwarded.realIPField.isEmpty { edits = ForwardedVisitor.removingRealIP(head, besides: edits) }
+        let replacesRealIP = head.contains(.xRealIP) && !forwarded.realIPField.isEmpty && !keepsRealIP
+        if replacesRealIP { edits = ForwardedVisitor.removingRealIP(head, besides: edits) }
         if edits != nil { ExchangeRules.edit(self, edits) }
         if let routes = listener.routes { return follow(routes) }
         sendToService()
