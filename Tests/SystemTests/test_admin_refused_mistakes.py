@@ -80,6 +80,7 @@ def test_a_tenants_file_needs_a_yes_for_a_guard_that_it_leaves_out(node, key):
     name = key.replace("_", "-")
     accepted(put(node, name, guard(OFFICE)))
     refused(put(node, name, {}), "access.allow", "--yes")
+    refused(piko("tenants", "put", name, "-", *node.control, stdin=f"{key}:\n#  allow: [192.0.2.1]\n"))
     assert "192.0.2.1" in accepted(run(node, "tenants", "show", name))
     accepted(put(node, name, {}, "--dry-run"))
     accepted(put(node, name, guard(HOME) | {"public": True}))

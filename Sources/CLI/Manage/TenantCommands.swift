@@ -26,7 +26,7 @@ enum TenantCommands {
         ],
         flags: [
             FlagSpec(name: "domain", placeholder: "DOMAIN", isList: true, help: "ENDPOINT.DOMAIN leads to the tenant's endpoint."),
-            FlagSpec(name: "public", placeholder: "BOOL", isTruth: true, help: "Let anyone use its endpoints without a token."),
+            FlagSpec(name: "public", placeholder: "BOOL", isTruth: true, help: "Let anyone use its HTTP and TLS endpoints without a token."),
             ManageCommand.note, ManageCommand.dryRun, OmissionPrompt.flag,
         ], ExampleSpec("piko tenants put acme --domain acme.piko.example.com", "Add a customer:"),
         ExampleSpec("piko tenants put acme acme.yaml", "Use a file with lines such as \"limits: {max_tunnels: 20}\":"))
@@ -181,9 +181,14 @@ enum TenantCommands {
         let path = path == "settings" ? "" : path
         return switch node.content {
         case .list(let items): .array(items.map { json($0, at: path) })
-        case .map(let entries): .object(entries.map { JSONMember($0.key, json($0.value, at: TenantKeys.path($0.key, in: path))) })
+        case .map(let entries): .object(entries.compactMap { member($0.key, $0.value, in: path) })
         case .scalar where node.isNull: .null
         case .scalar(let text, let isQuoted): isQuoted ? .string(text) : TenantKeys.value(text, at: path)
         }
+    }
+
+    /// A comment or an empty loop of a template can leave a key without a value. Only a written `null` removes a guard on purpose.
+    private static func member(_ key: String, _ node: YAMLNode, in path: String) -> JSONMember? {
+        node.isNull && !node.isWrittenNull ? nil : JSONMember(key, json(node, at: TenantKeys.path(key, in: path)))
     }
 }

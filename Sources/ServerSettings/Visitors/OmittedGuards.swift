@@ -32,18 +32,31 @@ public enum OmittedGuards {
         return found.filter { !isNull($0.key) }.map(\.phrase)
     }
 
-    /// For a list of rules. An earlier entry for only some of a guard's endpoints is a written exception.
+    /// For a list of rules. Only the first match applies, so a new entry above a guard can leave it out too.
     public static func phrases(from old: [EndpointRule], to new: [EndpointRule]) -> [String] {
         if old == new { return [] }
         let entries = new.filter(\.isGuard).map { (rule: $0, pattern: EndpointPattern($0.match)) }
-        return old.flatMap { former -> [String] in
+        return old.enumerated().flatMap { index, former -> [String] in
             let guarded = EndpointPattern(former.match)
-            let successor = entries.first { LostGuards.replaces($0.pattern, guarded) }
-            let kept = successor.map { guardKeys(of: $0.rule) } ?? []
-            var missing = guardKeys(of: former).filter { !kept.contains($0) }
-            if admitsEveryone(former.access) { missing.removeAll { $0 == "access.allow" } }
-            return missing.map { "\($0) of \"\(former.match)\"" }
+            let name = "\"\(former.match)\""
+            guard let last = entries.firstIndex(where: { LostGuards.replaces($0.pattern, guarded) }) else {
+                return keys(of: former, missingIn: nil).map { "\($0) of \(name)" }
+            }
+            var found = keys(of: former, missingIn: entries[last].rule).map { "\($0) of \(name)" }
+            for (rule, pattern) in entries[..<last] where pattern.mayOverlap(guarded) && rule.guardLevel >= former.guardLevel {
+                let wasException = old[..<index].contains { $0.match == rule.match }
+                let isWrittenException = rule.access.allow.contains { $0.hasSuffix("/0") }
+                if wasException || isWrittenException { continue }
+                found += keys(of: former, missingIn: rule).map { "\($0) of \(name) in the earlier entry \"\(rule.match)\"" }
+            }
+            return found
         }
+    }
+
+    private static func keys(of former: EndpointRule, missingIn rule: EndpointRule?) -> [String] {
+        let kept = rule.map(guardKeys) ?? []
+        let missing = guardKeys(of: former).filter { !kept.contains($0) }
+        return admitsEveryone(former.access) ? missing.filter { $0 != "access.allow" } : missing
     }
 
     private static func guardKeys(of rule: EndpointRule) -> [String] {
