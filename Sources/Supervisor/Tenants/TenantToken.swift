@@ -66,7 +66,8 @@ struct TenantToken {
         }
         let auth = role == .agent ? tenant.auth : tenant.proxyAuth
         guard !auth.hmacSecretKey.isEmpty, let key = try? SigningKey(secret: Array(auth.hmacSecretKey.utf8)) else {
-            let reason = auth.isEnabled ? "signs these tokens with its own private key" : "is public, so its clients need no token"
+            let advice = "is public, so it has no key for clients; piko explain \(tenant.id)/ENDPOINT shows which token piko connect needs"
+            let reason = auth.isEnabled ? "signs these tokens with its own private key" : advice
             throw Refusal(.conflict, field: "role", "\(tenant.id) \(reason)")
         }
         if auth.requiresEndpoints, claims.endpoints.isEmpty { throw Refusal(field: "endpoints", "the tenant's settings require it") }
