@@ -15,10 +15,14 @@ enum OmissionPrompt {
         for line in effects + omitted.map({ "The file leaves out \($0)." }) { Output.complain(VisibleText.escaping(line) + "\n") }
         // The file has used up standard input, so the answer comes from the terminal that shows the question.
         if file == "-", ProgramEnvironment.isTerminal(2) { dup2(2, 0) }
-        if ProgramEnvironment.isTerminal(0), ProgramEnvironment.isTerminal(2) {
-            Output.complain("Go on? [y/N] ")
-            if ["y", "yes"].contains(readLine()?.lowercased()) { return }
-        }
+        if isAgreed() { return }
         throw CommandFailure("piko: nothing has changed; add to the file what it leaves out, or confirm the removal with --yes")
+    }
+
+    /// Asks at the terminal. False if there is none.
+    static func isAgreed() -> Bool {
+        guard ProgramEnvironment.isTerminal(0), ProgramEnvironment.isTerminal(2) else { return false }
+        Output.complain("Go on? [y/N] ")
+        return ["y", "yes"].contains(readLine()?.lowercased())
     }
 }

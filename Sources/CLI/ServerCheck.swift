@@ -46,6 +46,7 @@ enum ServerCheck {
 
     private static func describe(_ invocation: Invocation, _ environment: [String: String]) throws(CommandFailure) -> String {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
+        try ConfigurationFile.reporting { () throws(ConfigError) in try config.refuseUnmovedTenants() }
         let noteOnState = try checkStateFolder(config, invocation, environment)
         let tenants = try readTenants(config, environment, expands: invocation.expandsEnvironment)
         let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners

@@ -23,7 +23,7 @@ package enum SharedKeys {
         "upstream.limits", "proxy.http", "proxy.http2", "proxy.tls.client", "upstream.direct", "upstream.rebalance", "stream",
     ]
     /// If one node has its own value for one of these, a node that joins needs one too.
-    private static let counterparts = ["acme.dns.hook", "acme.dns.bind_addr", "acme.storage", "upstream.tenants_dir"]
+    private static let counterparts = ["acme.dns.hook", "acme.dns.bind_addr", "acme.storage"]
 
     package static func contains(_ key: String) -> Bool {
         SettingValues.isKey(key, in: sections) && SettingValues.setting(key)?.traits.staysOnNode != true

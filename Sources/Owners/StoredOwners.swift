@@ -12,15 +12,14 @@ public import PikoServerSettings
 /// The stored state at one moment.
 public struct StoredOwners {
     public static let tenantKind = RecordKind("tenant")
+    /// The previous release writes outlines of its tenants' files. This one only deletes them.
     package static let filesKind = RecordKind("node-tenants")
-    static let kinds = OwnerRecords.kinds.union([tenantKind, filesKind])
+    static let kinds = OwnerRecords.kinds.union([tenantKind])
 
     public let index: UserIndex
     /// The tenants that are records, the oldest first.
     package let tenants: [TenantConfig]
     private let claims: [Claim]
-    /// The tenants that have a file at any node of a cluster.
-    private let inFiles: Set<String>
 
     /// `now` is in seconds since 1970.
     package init(_ map: RecordMap, claims all: [Claim], now: UInt64) {
@@ -29,8 +28,6 @@ public struct StoredOwners {
 
     init(_ map: RecordMap, claims: [Claim]) {
         (index, self.claims) = (UserIndex(map), claims)
-        let pages = claims.isEmpty ? [] : Set(map.records(of: Self.filesKind).compactMap(\.value))
-        inFiles = Set(pages.flatMap { JSONValue(document: $0)?.allMembers ?? [] }.map(\.name))
         let found = map.records(of: Self.tenantKind).compactMap { record -> (created: Int64, config: TenantConfig)? in
             guard let json = record.value.flatMap(JSONValue.init(document:)), let settings = json["settings"]?.documentBytes,
                 let root = try? YAML.read(settings.span),
@@ -51,7 +48,7 @@ public struct StoredOwners {
         return names.adding(
             claims.filter { claim in
                 let isKept = recorded.file(ofTenant: claim.tenant) != nil || index.userName(ofEndpoint: claim.endpoint.text) != nil
-                return scopes[claim.tenant]?.permits(claim.name) ?? (isKept || inFiles.contains(claim.tenant))
+                return scopes[claim.tenant]?.permits(claim.name) ?? isKept
             })
     }
 

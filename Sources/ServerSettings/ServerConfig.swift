@@ -169,7 +169,7 @@ public struct ServerConfig: Configuration {
                     "upstream.tenants_dir", \.upstream.tenantsFolder, placeholder: "FOLDER", traits: .localPath, isGuard: true,
                     """
                     A folder with one NAME.yaml file per tenant, using the keys of upstream.tenants. Changes take effect within \
-                    seconds, without a reload. An invalid file affects only its own tenant.
+                    seconds, without a reload. An invalid file affects only its own tenant. Only without server.domain.
                     """
                 ).restriction
             ],
@@ -233,7 +233,7 @@ public struct ServerConfig: Configuration {
                 "upstream.tenants", \.upstream.tenants, new: { TenantConfig() }, TenantConfig.settings,
                 """
                 Tenants, each with its own keys and endpoint names (docs/tenants.md). If any tenant is set, every agent must belong \
-                to a tenant, except for the invited users and devices of a server with a domain.
+                to a tenant. Only without server.domain; with it, use piko tenants.
                 """),
             TCPPortConfig.list, RulesConfig.list,
         ],

@@ -75,15 +75,9 @@ final class Node {
         parts, lifecycle: lifecycle, registry: registry, table: ownerTable, counters: counters, tokens: tokens,
         cluster: currentCluster)
     private lazy var ledger = ReferenceLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, shared: sharedSettings)
-    private lazy var formers = FormerTenants(
-        parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
-        usedEnrolments: fleet.enrolments)
-    private lazy var absent = AbsentTenants(
-        parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, formers: formers,
-        claims: { [leases] in Array(leases.store.index.records.values) }, endAgents: { [leases] in leases.disconnect($0) })
+    private lazy var unmoved = UnmovedTenants(parts, lifecycle: lifecycle, tenants: tenants, readiness: readiness)
     private lazy var guards = GuardTable(
-        parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers, absent: absent,
-        readiness: readiness)
+        parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, ledger: ledger, readiness: readiness)
     private lazy var reporter: AccessReporter = .init(
         parts, lifecycle: lifecycle, registry: registry, owners: ownerTable, guards: guards, offers: { [leases] in leases.offers })
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)
@@ -109,8 +103,7 @@ final class Node {
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle, shards: sheets),
-        // The ledger needs the ID that `formers` gives a new file.
-        tenants, formers, absent, ledger, guards,
+        tenants, unmoved, ledger, guards,
         ListenerNotes(
             parts.loop, registry: registry, agents: memory.agents, reporter: reporter, readiness: readiness, cluster: currentCluster),
         ReleaseWatch(records: parts.records) { [unowned self] in features.flatMap { $0.rollbackObstacles } },
@@ -145,7 +138,7 @@ final class Node {
     private var operationSources: [any OperationSource] {
         let usage = ClusterUsage(parts, sheets)
         let tenants = TenantOperations(
-            records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, absent: absent, owners: owners,
+            records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, unmoved: unmoved, owners: owners,
             usage: usage, reporter: reporter, tokens: tokens, keyChange: keyChange)
         let sources: [any OperationSource] = [
             UserOperations(
@@ -160,7 +153,7 @@ final class Node {
             ApplyOperations(
                 parts: parts, editor: editor, shared: sharedSettings, ledger: ledger, tenants: self.tenants, reporter: reporter,
                 registry: registry, owners: owners),
-            tenants,
+            tenants, TenantImportOperations(parts: parts, lifecycle: lifecycle, store: self.tenants, owners: owners),
             RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents, tokens: tokens),
             NodeOperations(
                 lifecycle: lifecycle, readiness: readiness, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
@@ -246,6 +239,7 @@ final class Node {
         leases.tenantNames = { [unowned self] in tenants.recordedNames }
         acceptQueued()
         tenants.claims = { [unowned self] in Array(leases.store.index.records.values) }
+        ownerTable.absent = { [unowned self] in tenants.blockedOwners }
         tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, succeeded: $1) }
         acceptQueued()
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }

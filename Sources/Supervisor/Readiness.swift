@@ -20,6 +20,7 @@ final class Readiness {
     private(set) var whyNobodyIsServed: String?
     /// A new member waits a moment for its peers to store its record. After a crash, they would otherwise not know that it exists.
     var awaitsMembership = false { didSet { reconsider() } }
+    var hasTenantFiles = false { didSet { if hasTenantFiles != oldValue { reconsider() } } }
     var settings = ServingState.Settings() { didSet { if settings != oldValue { reconsider() } } }
     /// It reads files, so it is asked only while the node serves nobody.
     var areSettingsInForce: () -> Bool = { true }
@@ -121,6 +122,7 @@ final class Readiness {
         facts.areRulesLost = syncState.areRulesLost
         facts.settings = settings
         if state.awaitsSettings { facts.areSettingsInForce = !facts.isCatchingUp && areSettingsInForce() }
+        facts.hasTenantFiles = hasTenantFiles
         facts.isDrained = isOutOfUse
         facts.hasOtherNode = cluster()?.activeNodes.isEmpty == false
         facts.hasActiveNode = cluster()?.known.values.contains { $0.status == .active } == true

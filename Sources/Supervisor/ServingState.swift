@@ -34,6 +34,8 @@ struct ServingState: Equatable {
         var settings = Settings()
         /// Whether the node runs with the shared settings of its records. It matters only after a state that `awaitsSettings`.
         var areSettingsInForce = true
+        /// The node has a domain, but its settings still name tenants in files.
+        var hasTenantFiles = false
         var isDrained = false
         /// Whether another node is live, even if it drains.
         var hasOtherNode = false
@@ -89,7 +91,9 @@ struct ServingState: Equatable {
 
         let isAvoided = state.closure.map { !$0.isOwnMistake || facts.hasOtherNode } ?? false
         let isStarting = state.holdsPorts || facts.awaitsPeers || facts.awaitsMembership
-        let canServe = !isAvoided && !isStarting && !facts.isDrained
+        // Such a node serves what it can, but a rollout must wait for it.
+        let awaitsImport = facts.hasTenantFiles && facts.hasOtherNode
+        let canServe = !isAvoided && !isStarting && !facts.isDrained && !awaitsImport
         state.isReady = canServe && facts.phase == .running
         state.isInShutdownDelay = canServe && facts.phase == .shutdownDelay
         state.isLeaving = isAvoided || facts.isDrained || facts.phase == .shutdownDelay || facts.phase == .ending

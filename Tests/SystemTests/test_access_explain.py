@@ -20,6 +20,7 @@ from programs import SLOW
 from support.api import Api, new_key
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
+from support.tenants import import_tenants
 
 pytestmark = pytest.mark.timeout(600 * SLOW)
 
@@ -153,9 +154,11 @@ def test_a_users_limits_hold_only_for_its_visitors(joined, program, service):
     assert time.monotonic() - start > 1
 
 
-def test_a_tenant_moves_from_its_file_with_all_that_it_has(world):
+def test_an_imported_tenant_takes_its_devices_and_totals_with_it(world):
     site, node = world.site, world.node
-    (acme,) = connect(world, (Kind.FILE_TENANT, "acme"))
+    keys = world.changes.new_keys()
+    import_tenants(node, {"acme": keys})
+    (acme,) = connect(world, (Kind.TENANT, "acme"))
     world.changes.grant(node, acme, ["shop.test"], [])
     world.changes.claim(node, acme, "shop.test")
     key = succeeds("fleet", "key", "--key-file", site.fleet_key, "--prefix", "pump", "--jti", "image", "--tenant-id", "acme", *node.control)
@@ -175,14 +178,6 @@ def test_a_tenant_moves_from_its_file_with_all_that_it_has(world):
     probe = Probe("shop.test", credential=world.model.client_of(acme))
     assert device_connects() and world.visitors.visit(node, probe) and world.visitors.visit(node, probe, holds=True)
     wait_until(lambda: requests() == {"acme": 1}, PATIENCE)
-    keys = world.changes.file_keys[acme]
-    assert "read-only" in site.ask(node, "PUT", "tenants/acme", world.changes.new_keys()).text
-    assert "proxy_auth" in site.ask(node, "PUT", "tenants/acme", {"auth": keys["auth"]}).text
-
-    assert "Adopted acme" in told(world, "tenants", "put", "acme", site.tenants / "acme.yaml")
-    site.write_tenant("acme", None)
-    assert not site.ask(node, "GET", "tenants/acme")["read_only"]
-    assert world.visitors.held(has_closed=False) and all(one.is_connected for one in world.agents.listeners)
     world.restart()
     assert device.endpoint in site.ask(node, "GET", "devices").text and "shop.test" in site.ask(node, "GET", "claims").text
     total = requests()["acme"]

@@ -4,11 +4,13 @@
 from support.domain import piko, succeeds
 from support.joined import DOMAIN, joined  # noqa: F401
 from support.ports import free_port
+from support.tenants import import_tenants
 from support.tokens import SECRET
 
 
 def test_a_token_from_a_key_file_works_or_comes_with_a_warning(joined, program, service, tmp_path):
-    (node,) = joined(1, config={"upstream": {"tenants": [{"id": "filed", "auth": {"hmac_secret_key": SECRET * 2}}]}}).nodes
+    (node,) = joined(1).nodes
+    import_tenants(node, {"filed": {"auth": {"hmac_secret_key": SECRET * 2}}})
     succeeds("tenants", "put", "stored", "--note", "meters", *node.control)
     node.invite("ada")
     key = tmp_path / "fleet.key"

@@ -104,21 +104,6 @@ def test_a_grant_ends_with_its_tenant(vendor):
     vendor.expect(200, WEB, ada)
 
 
-def test_only_a_grant_for_every_tenant_covers_a_tenant_from_a_file(vendor):
-    keys = {"auth": {"hmac_secret_key": "a" * 32}, "proxy_auth": {"hmac_secret_key": "c" * 32}}
-    keyless = {"id": "keyless", "domains": ["keyless.localhost"], "auth": {"hmac_secret_key": "b" * 32}}
-    done = vendor.apply({"upstream": {"tenants": [{"id": "acme", "domains": ["acme.localhost"], **keys}, keyless]}})
-    assert done.returncode == 0, done.stdout + done.stderr
-    ada = as_client(vendor.user("ada"))
-    assert "comes from a file" in vendor.refuses("users", "change", "ada", "--reach", "acme/*")
-    for tenant in "acme", "keyless", "unknown":
-        answer = vendor.get("forward.localhost", [*ada, *RAW, ("x-piko-tenant-id", tenant)], "/_piko/v1/tcp/web")
-        assert (answer.status, json.loads(answer.body)["error"]) == (401, "invalid token")
-    vendor.succeeds("users", "change", "ada", "--reach", "*/web")
-    for host in WEB, "web.keyless.localhost":
-        vendor.expect(502, host, ada)
-
-
 def test_wrong_tenants_addresses_and_patterns_change_nothing(vendor):
     vendor.customer("acme")
     vendor.user("ada", email="Ada@Example.com")

@@ -19,7 +19,7 @@ from programs import SLOW, SOAK
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
 from support.fleets import fleet, web  # noqa: F401
-from support.tokens import SECRET, bearer, token
+from support.tokens import bearer
 from support.users import team  # noqa: F401
 
 
@@ -99,8 +99,8 @@ def test_a_node_that_lacks_a_change_is_named_and_catches_up(team):
     assert Api(admin_port(two), done.stdout.strip()).names("tenants") == []
 
 
-def test_tenants_and_changes_survive_reloads_upgrades_and_restarts(team, program, web, tmp_path):
-    node = team.add("--upstream.tenants-dir", tmp_path)
+def test_tenants_and_changes_survive_reloads_upgrades_and_restarts(team, program, web):
+    node = team.add()
     api, is_over = admin_of(node), Event()
     api("PUT", "tenants/acme", {"domains": ["acme.localhost"], "public": True})
     node.agent(program, api.token("acme"), "http", "web", web, "--connect.tenant-id", "acme")
@@ -172,24 +172,6 @@ def test_only_a_public_tenant_gets_tls_passed_through(team, program, service):
     api("PATCH", "tenants/acme", {"public": False})
     assert not is_echoed()
     assert node.get("db.acme").status == 401
-
-
-def test_a_file_wins_and_is_read_only(team, tmp_path):
-    node = team.add("--upstream.tenants-dir", tmp_path)
-    api = admin_of(node)
-    api("PUT", "tenants/acme", {"domains": ["acme.localhost"]})
-    stored = bearer(api.token("acme", role="client"))
-    keys = {"auth": {"hmac_secret_key": SECRET + "2"}, "proxy_auth": {"hmac_secret_key": SECRET}}
-    (tmp_path / "new").write_text(json.dumps({**keys, "domains": ["acme.localhost"]}))
-    (tmp_path / "new").rename(tmp_path / "acme.yaml")
-    succeeds("server", "reload", *node.control)
-    assert [(one["read_only"], one["state"]) for one in api("GET", "tenants")["items"]] == [(True, "offline"), (False, "blocked")]
-    assert "acme is blocked" in json.dumps(node.status("problems"))
-    assert node.get("web.acme", headers=stored).status == 401
-    api("DELETE", "tenants/acme")
-    for method, path in [("PUT", ""), ("PATCH", ""), ("DELETE", ""), ("POST", "/tokens")]:
-        assert "read-only" in api(method, f"tenants/acme{path}", status=409)["error"]
-    assert node.get("web.acme", headers=bearer(token())).status == 502
 
 
 def test_a_claim_can_be_released(team, program, web):

@@ -9,6 +9,7 @@ from clusters import status
 from peer.http1 import wait_until
 from support.domain import DEADLINE, piko
 from support.events import call
+from support.tenants import import_tenants
 from support.tokens import SECRET
 from support.users import Team, team  # noqa: F401
 
@@ -149,19 +150,16 @@ def test_a_tenant_gets_no_key_of_another_one(node):
         accepted(put(node, "first", {"proxy_auth": key | {"audience": "first"}}))
     for settings in {"proxy_auth": key}, {"auth": key}, {"auth": {"extra_hmac_secret_keys": [key["hmac_secret_key"]]}}:
         refused(put(node, "second", settings), '"first"', "audience")
-    refused(apply(node, {"upstream.tenants": [{"id": "listed", "auth": key}]}), '"first"', "audience")
+    refused(apply(node, {"upstream.tenants": [{"id": "listed", "auth": key}]}), "piko tenants import")
     assert run(node, "tenants", "show", "second").returncode == 1
     accepted(put(node, "second", {"proxy_auth": key | {"audience": "second"}}))
     refused(put(node, "second", {"proxy_auth": key}), '"first"', "audience")
 
 
-def test_a_stored_pair_with_one_key_is_a_problem_and_stays_changeable(team, tmp_path):
+def test_a_stored_pair_with_one_key_is_a_problem_and_stays_changeable(team):
     settings = {"auth": {"hmac_secret_key": SECRET}, "public": True}
-    (tmp_path / "tenants").mkdir()
-    node = team.add("--upstream.tenants-dir", tmp_path / "tenants")
+    node = team.add()
     accepted(put(node, "stored", settings))
-    (tmp_path / "tenants/filed.yaml").write_text(json.dumps(settings))
-    accepted(run(node, "server", "reload"))
+    import_tenants(node, {"filed": settings})
     wait_until(lambda: "use the same key" in json.dumps(node.status("problems")), DEADLINE, every=0.2)
     accepted(put(node, "stored", settings | {"note": "changed"}))
-    assert "Adopted" in accepted(put(node, "filed", settings, "--output", "table"))

@@ -20,7 +20,7 @@ from support.events import Gateway, call, events, gateway, problems, wait_event 
 from support.services import demo  # noqa: F401
 from support.tokens import bearer, token
 from support.users import Member
-from support.visits import FILE_BYTES, STORE_BYTES, fill_store, invent_holders, measured, serve_tenants, visits, wait_visit, write_tenants
+from support.visits import FILE_BYTES, STORE_BYTES, fill_store, invent_holders, measured, serve_tenants, visits, wait_visit
 
 IDLE_SECONDS = 60
 REPORT_SECONDS = 5
@@ -127,7 +127,7 @@ def test_only_admins_read_visits_and_plain_events_have_none(office):
 
 
 def test_a_holder_stays_text(tmp_path, program, demo):
-    node = Member(tmp_path / "node", *write_tenants(tmp_path / "tenants", ["acme"]))
+    node = Member(tmp_path / "node")
     with contextlib.ExitStack() as stack:
         stack.callback(node.stop)
         serve_tenants(node, program, demo[0], ["acme"])
@@ -278,7 +278,7 @@ def test_invented_holders_displace_nobody_else(tmp_path, program, demo, place):
         pytest.skip("a debug build takes too long to search a full store; set PIKO_BIN to a release build")
     else:
         fill_store(state, lambda number: ("user bob" if number == 0 else f"token old-{number}", "acme/web"))
-    node = Member(tmp_path / "node", *write_tenants(tmp_path / "tenants", ["acme", "beta"]))
+    node = Member(tmp_path / "node")
 
     def visit_as(name):
         user = node.invite(name, "--reach", "*/*").split("~")[1]

@@ -14,6 +14,7 @@ from support.claims import ALL
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
 from support.services import demo  # noqa: F401
+from support.tenants import import_tenants
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -31,11 +32,8 @@ def explains_closure(node, endpoint):
 
 
 def reload(node, file, settings):
-    if settings is None:
-        file.unlink()
-    else:
-        file.with_suffix(".new").write_text(json.dumps(settings))
-        file.with_suffix(".new").replace(file)
+    file.with_suffix(".new").write_text(json.dumps(settings))
+    file.with_suffix(".new").replace(file)
     succeeds("server", "reload", *node.control)
 
 
@@ -96,41 +94,11 @@ def test_a_node_that_was_away_accepts_a_value_that_was_applied_again(joined, pro
     second.wait_status("ada")
 
 
-@pytest.mark.parametrize("successor", ["file", "api"])
-def test_a_returning_node_suspends_the_file_of_an_earlier_tenant(joined, program, tmp_path_factory, successor):
-    files = [tmp_path_factory.mktemp("tenants") / "acme.yaml" for _ in range(2)]
-    old, rotated, new = ({"auth": {"hmac_secret_key": letter * 40}, "public": True} for letter in "abc")
-    for file in files:
-        file.write_text(json.dumps(old))
-    cluster = joined(1, "--upstream.tenants-dir", files[0].parent)
-    second = cluster.join("--upstream.tenants-dir", files[1].parent)
-    first = cluster.nodes[0]
-    assert first.server.stop() == 0
-    cluster.settle()
-    for settings in rotated, None:
-        reload(second, files[1], settings)
-    if successor == "file":
-        reload(second, files[1], new)
-    else:
-        assert Api(second.admin, new_key(second.control[1])).send("PUT", "tenants/acme", {}).status == 201
-    assert second.apply(header_for("acme/*")).returncode == 0
-    first.start(*cluster.first_words)
-    wait_until(lambda: "key of an earlier tenant" in str(first.status("problems")), DEADLINE)
-    agent = program("agent", "http", "web", 1, "--connect.tenant-id", "acme", *first.agent_flags(tokens.token("a" * 40)))
-    wait_until(lambda: "suspended" in agent.tail(), DEADLINE, agent.tail)
-    reload(first, files[0], None)
-    if successor == "file":
-        reload(first, files[0], new)
-    wait_until(lambda: not closed(first) and not closed(second), DEADLINE)
-
-
-@pytest.mark.parametrize("earlier", ["stored", "file", "twin"])
-def test_a_claim_at_a_cut_off_node_ends_with_its_tenant(joined, program, tmp_path_factory, earlier):
-    files = [tmp_path_factory.mktemp("tenants") / "acme.yaml" for _ in range(2)]
-    old, new = ({"auth": {"hmac_secret_key": secrets.token_hex(20)}, "public": True, "claims": {"hosts": ["*.shop.test"]}} for _ in files)
-    cluster = joined(1, "--upstream.tenants-dir", files[0].parent)
-    second = cluster.join("--upstream.tenants-dir", files[1].parent)
-    first = cluster.nodes[0]
+@pytest.mark.parametrize("earlier", ["stored", "imported", "twin"])
+def test_a_claim_at_a_cut_off_node_ends_with_its_tenant(joined, program, earlier):
+    old, new = ({"auth": {"hmac_secret_key": secrets.token_hex(20)}, "public": True, "claims": {"hosts": ["*.shop.test"]}} for _ in "ab")
+    cluster = joined(2)
+    first, second = cluster.nodes
     key = new_key(second.control[1])
 
     def store(node, settings):
@@ -144,15 +112,12 @@ def test_a_claim_at_a_cut_off_node_ends_with_its_tenant(joined, program, tmp_pat
 
     if earlier == "stored":
         store(first, old)
-    if earlier == "file":
-        reload(first, files[0], old)
-        reload(second, files[1], old)
+    if earlier == "imported":
+        import_tenants(first, {"acme": old})
     assert first.server.stop() == 0
     cluster.settle()
-    if earlier == "stored":
+    if earlier != "twin":
         store(second, None)
-    if earlier == "file":
-        reload(second, files[1], None)
     store(second, new)
     created = time.time()
     claim(second, "new.shop.test", new)
@@ -188,66 +153,3 @@ def test_a_tenant_in_another_case_cannot_change_a_rule(joined):
         done = piko("rules", *words, *node.control)
         assert done.returncode == 1 and 'tenant "acme"' in done.stderr
     succeeds("rules", "remove", "acme/web", *node.control)
-
-
-def test_a_value_stays_with_its_tenant_while_a_nodes_file_hides_it(joined, tmp_path_factory):
-    file = tmp_path_factory.mktemp("tenants") / "acme.yaml"
-    cluster = joined(1, "--upstream.tenants-dir", file.parent)
-    (node,) = cluster.nodes
-    assert Api(node.admin, new_key(node.control[1])).send("PUT", "tenants/acme", {}).status == 201
-    reload(node, file, {"auth": {"hmac_secret_key": "a" * 40}, "public": True})
-    assert node.apply(header_for("acme/*")).returncode == 0
-    reload(node, file, None)
-    for settings in {"endpoints": [{"match": "db", "timeout": "5m"}]}, {}:
-        reload(node, cluster.config, settings)
-    assert closed(node)
-
-
-def test_a_port_in_a_file_holds_up_no_other_owner(joined, tmp_path_factory):
-    file = tmp_path_factory.mktemp("tenants") / "late.yaml"
-    (node,) = joined(1, "--upstream.tenants-dir", file.parent).nodes
-    api = Api(node.admin, new_key(node.control[1]))
-    assert api.send("PUT", "tenants/acme", {"public": True, "claims": {"ports": ["20001-20002"]}}).status == 201
-    assert api.send("PUT", "users/ada", {"ports": ["20005"]}).status == 201
-    reload(node, file, {"auth": {"hmac_secret_key": "a" * 40}, "public": True, "claims": {"ports": ["20000-20009"]}})
-    assert api.send("PATCH", "tenants/acme", {"public": False}).status == 200
-    assert api.send("PATCH", "tenants/acme", {"claims": {"ports": ["20001-20003"]}}).status == 409
-    assert str(node.status("problems")).count("both have port") == 2
-
-
-def test_a_rejected_guard_in_a_tenants_file_is_a_problem(joined, tmp_path_factory):
-    file = tmp_path_factory.mktemp("tenants") / "acme.yaml"
-    (node,) = joined(1, "--upstream.tenants-dir", file.parent).nodes
-    settings = {"auth": {"hmac_secret_key": "a" * 40}, "public": True}
-    reload(node, file, settings)
-    node.server.expected_errors.append("file rejected")
-    file.write_text(json.dumps(settings | {"endpoints": [{"match": "web", "token": "maybe"}]}))
-    wait_until(lambda: "acme.yaml" in str(node.status("problems")), DEADLINE)
-    reload(node, file, settings)
-    wait_until(lambda: "acme.yaml" not in str(node.status("problems")), DEADLINE)
-
-
-def test_a_broken_file_keeps_its_names_over_a_restart(joined, tmp_path_factory):
-    file = tmp_path_factory.mktemp("tenants") / "acme.yaml"
-    cluster = joined(1, "--upstream.tenants-dir", file.parent)
-    (node,) = cluster.nodes
-    key = new_key(node.control[1])
-
-    def add(name, settings):
-        return Api(node.admin, key).send("PUT", f"tenants/{name}", settings).status
-
-    def blocked():
-        return str(node.status("problems")).count("is blocked")
-
-    assert add("acme", {}) == add("beta", {"domains": ["a.test"]}) == 201
-    reload(node, file, {"auth": {"hmac_secret_key": "a" * 40}, "public": True, "domains": ["a.test"], "routes": ["r.test=web"]})
-    assert blocked() == 2
-    assert node.server.stop() == 0
-    file.write_text("limts: 1")
-    node.start(*cluster.first_words)
-    node.server.expected_errors.append("file rejected")
-    assert blocked() == 2
-    assert add("late", {"routes": ["r.test=web"]}) == 409
-    file.unlink()
-    wait_until(lambda: not blocked(), DEADLINE)
-    assert add("late", {"routes": ["r.test=web"]}) == 201

@@ -25,9 +25,7 @@ DAY = 86_400
 def nodes(tmp_path_factory):
     team = Team(tmp_path_factory.mktemp("tokens"))
     (team.folder / "fleet.key").write_text(succeeds("token", "key"))
-    (team.folder / "tenants").mkdir()
-    (team.folder / "tenants/filed.yaml").write_text(json.dumps({"auth": {"hmac_secret_key": SECRET * 3}, "public": True}))
-    yield [team.add("--fleet.key-file", team.folder / "fleet.key", "--upstream.tenants-dir", team.folder / "tenants") for _ in range(2)]
+    yield [team.add("--fleet.key-file", team.folder / "fleet.key") for _ in range(2)]
     team.stop()
 
 
@@ -174,7 +172,6 @@ def test_cutting_a_tenants_streams_spares_other_tenants_and_users(team, program,
 
 def test_new_keys_cover_unused_secrets_and_name_what_stays(nodes):
     node = nodes[0]
-    assert "configuration file" in run(node, "tenants new-keys filed --yes").stderr
     call(node, "PUT", "tenants/own", {"auth": {"ecdsa_public_key": pem_of_a_public_key()}})
     client = make(node, "own", role="client")
     call(node, "PATCH", "tenants/own", {"public": True})

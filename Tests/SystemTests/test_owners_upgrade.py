@@ -1,6 +1,5 @@
 """A cluster of the previous release with every kind of owner. The model test's probes show that each credential and guard keeps working."""
 
-import shutil
 import time
 
 import pytest
@@ -30,7 +29,7 @@ class Cluster(Steps):
         self.acme = changes.add(node, Kind.TENANT, "acme")
         self.shop = changes.add(node, Kind.TENANT, "shop", is_public=True)
         bob = changes.add(node, Kind.USER, "bob")
-        in_file = changes.add(node, Kind.FILE_TENANT, "beta")
+        beta = changes.add(node, Kind.TENANT, "beta")
         changes.add(node, Kind.FLEET, "pump")
         changes.end(node, changes.add(node, Kind.USER, "eve"))
         changes.replace_keys(node, self.acme)
@@ -42,9 +41,9 @@ class Cluster(Steps):
         changes.apply_rules(node, [changes.new_rule(*rule) for rule in rules.items()])
         changes.add_guard(node, "beta/web", Effect.OFFICE_ONLY)
         changes.grant(node, self.ada, ["web.shop.test"], self.site.ports[:1])
-        changes.grant(node, in_file, [], self.site.ports[1:])
+        changes.grant(node, beta, [], self.site.ports[1:])
         self.check()
-        for owner in self.ada, in_file:
+        for owner in self.ada, beta:
             for place in owner.grants:
                 changes.claim(node, owner, place)
         assert "REFUSED" not in str(self.site.history), self.site.history
@@ -178,7 +177,6 @@ def test_its_backup_restores(cluster):
     before = cluster.own_visits()
     for node in cluster.site.nodes:
         cluster.stop(node)
-    shutil.rmtree(cluster.site.tenants)
     new = cluster.site.cluster.machine()
     new.start("restore", cluster.site.folder / "backup", "--address", new.host, *new.flags)
     cluster.check()

@@ -14,7 +14,7 @@ from programs import BIN, Program
 from support.damage import LOST, PrivateFleet, name_of, replace_folder
 from support.events import WebServer
 from support.joined import DEADLINE, JoinedCluster
-from support.tokens import SECRET, bearer, token
+from support.tokens import bearer, token
 
 # Only some formats show that their end is missing.
 PLAIN = ["empty", "zeroed", "unreadable"]
@@ -29,8 +29,6 @@ REPORTED = {
     "revoked-tokens.last-good": FRAMED,
     "leases": FRAMED,
     "devices-*": FRAMED,
-    "tenant-names.jsonl": FRAMED,
-    "file-tenants.json": FRAMED,
     "recipients.json": FRAMED,
     "member.json": FRAMED,
     "usage.json": FRAMED,
@@ -132,9 +130,7 @@ class FullSite(PrivateFleet):
 @pytest.fixture(scope="module")
 def full_site(tmp_path_factory):
     folder, web = tmp_path_factory.mktemp("damage"), WebServer()
-    (folder / "tenants").mkdir()
-    (folder / "tenants/acme.yaml").write_text(json.dumps({"auth": {"hmac_secret_key": SECRET}, "public": True, "domains": ["acme.test"]}))
-    cluster = JoinedCluster(folder, "--upstream.tenants-dir", folder / "tenants", acme=True)
+    cluster = JoinedCluster(folder, acme=True)
     try:
         yield FullSite(cluster, web.port)
     finally:

@@ -9,11 +9,11 @@ from support.domain import succeeds
 from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
 from support.services import demo  # noqa: F401
 from support.tcp_ports import echoes
-from support.tenants import CLIENT_KEY, KEYS
+from support.tenants import CLIENT_KEY, KEYS, import_tenants
 from support.tokens import token
 
 GUARDS = {"acme": {"proxy_auth": {"hmac_secret_key": CLIENT_KEY}}, "beta": {"public": True}}
-TENANTS = [{"id": name, "auth": {"hmac_secret_key": KEYS[name]}, "domains": [f"{name}.{DOMAIN}"], **GUARDS[name]} for name in GUARDS]
+TENANTS = {name: {"auth": {"hmac_secret_key": KEYS[name]}, "domains": [f"{name}.{DOMAIN}"], **GUARDS[name]} for name in GUARDS}
 
 
 def reaches_the_service(client, name):
@@ -40,7 +40,7 @@ def test_the_first_tenants(joined, program, demo):
     program("agent", "tls", "ada", demo[1], *node.agent_flags(node.invite("ada"))).wait_log("^connected")
     with Connection(node.address, DEADLINE) as visitor:
         assert reaches_the_service(visitor, "ada")
-        works(node.apply({"upstream": {"tenants": TENANTS}}))
+        import_tenants(node, TENANTS)
         for name in GUARDS:
             program("agent", "tls", "db", demo[1], *node.agent_flags(token(KEYS[name])), "--connect.tenant-id", name).wait_log("^connected")
         assert passed_through(node) == ["ada", "db.beta"]
@@ -54,8 +54,7 @@ def test_the_first_tenants(joined, program, demo):
         assert "TLS is passed through to the service." in explained["notes"]
         with Connection(node.address, DEADLINE) as stranger:
             assert reaches_the_service(stranger, "db.beta")
-            private = {**TENANTS[1], "public": False, "proxy_auth": {"hmac_secret_key": CLIENT_KEY + "beta"}}
-            works(node.apply({"upstream": {"tenants": [TENANTS[0], private]}}))
+            succeeds("tenants", "put", "beta", "--public=false", *node.control)
             assert stranger.ends(DEADLINE)
 
         works(node.run("upgrade"))

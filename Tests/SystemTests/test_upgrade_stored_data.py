@@ -36,6 +36,7 @@ def check_server(copy):
 @pytest.mark.parametrize("name", FOLDERS)
 def test_a_state_folder_opens(copy):
     copy.start_recorded_servers()
+    copy.import_tenants()
     copy.check_rate_limit()
     check_server(copy)
     copy.check_events()
@@ -56,6 +57,7 @@ def test_a_state_folder_opens(copy):
 @pytest.mark.parametrize("name", BACKUPS)
 def test_a_backup_restores(copy):
     copy.restore()
+    assert ("piko tenants import" in copy.servers["server"].log) == copy.import_tenants()
     check_server(copy)
     copy.check_restored_events()
     copy.check_machines()

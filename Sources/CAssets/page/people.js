@@ -223,7 +223,7 @@ async function showTenant(tenant) {
   const closing = tenant.endpoints_online ? plural(tenant.endpoints_online, "endpoint") : "";
   showDetails(tenant.name, {
     "State": tenantState.value(tenant), "Problem": tenantState.title(tenant), "Note": tenant.note, "Online": closing, "Domains": tenant.domains.join(", "),
-    "Added": tenant.read_only ? "by a file; change it there, or adopt it with piko tenants put" : day(tenant.created),
+    "Added": tenant.read_only ? "by a file; with a domain, move it with piko tenants import" : day(tenant.created),
     "History": historyLinks(tenant.name),
   }, tenant.read_only ? [] : [
     ["Change", () => changeTenant(tenant)], ["New token", () => makeToken(tenant)], ...endings("tenants", tenant, closing, ["Remove", "Removed"]),

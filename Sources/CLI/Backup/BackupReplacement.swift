@@ -1,5 +1,6 @@
 // Whether a new backup may take the place of an existing file. Pure.
 
+import PikoJSON
 import PikoOwners
 import PikoRecords
 import PikoServerSettings
@@ -28,7 +29,8 @@ enum BackupReplacement {
         let lost = saved.all.filter { isLasting($0) && !current.includes($0) }
         var kinds = Set(lost.map(\.key.kind.text)).sorted()
         // Files have no history, so one that is gone may have been removed on purpose. An unmounted folder loses them all.
-        if hasTenantFiles(earlier), !hasTenantFiles(backup) { kinds.append("tenants' files") }
+        let moved = tenantNames(in: current)
+        if !earlier.tenantsInFolder.allSatisfy(moved.contains), backup.tenantsInFolder.isEmpty { kinds.append("tenants' files") }
         if kinds.isEmpty { return nil }
         return """
             has changes that this server lacks (\(kinds.joined(separator: ", "))); if the server has lost them, restore that file; \
@@ -38,12 +40,20 @@ enum BackupReplacement {
 
     private static func isLasting(_ record: Record) -> Bool { record.expires == nil && !memberKinds.contains(record.key.kind) }
 
-    private static func hasTenantFiles(_ backup: BackupArchive) -> Bool {
-        backup.files(in: "state/\(StateCollector.tenantsFolder)").keys.contains { TenantFile.tenant(of: $0) != nil }
+    /// The tenants that have a record, or were removed.
+    private static func tenantNames(in records: RecordMap) -> Set<String> {
+        let tenants = records.records(of: StoredOwners.tenantKind)
+        let stored = tenants.compactMap(\.value).compactMap { JSONValue(document: $0)?.text("name") }
+        return Set(stored + tenants.compactMap(\.tombstone).map { String(decoding: $0, as: UTF8.self) })
     }
 
     private static func records(in backup: BackupArchive) throws(RecordFile.UnknownVersion) -> RecordMap {
         guard let bytes = backup.files["state/\(RecordFile.name)"] else { return RecordMap() }
         return try RecordFile(reading: bytes).map
     }
+}
+
+extension BackupArchive {
+    /// The names of the tenants that it has from `upstream.tenants_dir`.
+    var tenantsInFolder: [String] { files(in: "state/\(StateCollector.tenantsFolder)").keys.compactMap(TenantFile.tenant) }
 }

@@ -87,11 +87,20 @@ enum RestoreCommand {
     }
 
     private static func summary(of archive: BackupArchive, _ outcome: String, warnings: [String]) -> String {
-        let lines = [
+        var lines = [
             "Restored the backup of \(Timestamp.text(unixSeconds: archive.time)) from node \(archive.node).", outcome,
             "Warning: later revocations, suspensions and rules are missing. Repeat them, unless another node of the cluster still runs.",
         ]
+        if !archive.domain.isEmpty, namesTenantFiles(archive) {
+            lines.append("The backup has tenants in files. They are suspended until you run: piko tenants import")
+        }
         return (lines + warnings.map { "Warning: \($0)" }).map { VisibleText.escaping($0) + "\n" }.joined()
+    }
+
+    private static func namesTenantFiles(_ archive: BackupArchive) -> Bool {
+        let files = archive.files(in: "state")
+        let settings = [StoredSettings.nodeName, StoredSettings.sharedName].compactMap { try? SettingValues($0, in: files) }
+        return settings.contains { !$0.tenantKeys.isEmpty }
     }
 
     private static func state(of archive: BackupArchive, at path: String) throws(CommandFailure) -> [String: [UInt8]] {

@@ -15,9 +15,8 @@ enum TenantCommands {
         "put", "Add or change a tenant.",
         """
         FILE replaces all of the tenant's settings, except its note and a suspension. Without FILE, only what the flags name changes. \
-        Piko makes the keys if the tenant has none, and then keeps them. If a file in the server's settings defines the tenant, \
-        that FILE adopts it with its totals, claims and devices; then remove the file from every node. If FILE leaves out a \
-        guard, the command asks first. Without a terminal, it needs --yes.
+        Piko makes the keys if the tenant has none, and then keeps them. If FILE leaves out a guard, the command asks first. \
+        Without a terminal, it needs --yes. On a server without a domain, a tenant's own file as FILE adopts that tenant.
         """,
         arguments: tenant + [
             ArgumentSpec(
@@ -45,8 +44,7 @@ enum TenantCommands {
     static let tenants = CommandSpec(
         name: "tenants", summary: "Add customers, and manage their tokens and usage.",
         details: """
-            A tenant has its own keys, endpoint names and limits. A change at one node applies to the whole cluster. Tenants from \
-            configuration files are read-only here, until piko tenants put adopts them.
+            A tenant has its own keys, endpoint names and limits. A change at one node applies to the whole cluster.
             """,
         examples: [ExampleSpec("piko tenants put acme", "Add a customer:"), ExampleSpec("piko tenants token acme", "Make its token:")],
         subcommands: [
@@ -80,6 +78,7 @@ enum TenantCommands {
             ManageCommand.spec(
                 "remove", "Remove a tenant permanently.", "Deletes its keys, closes its connections, and frees its hosts and ports.",
                 arguments: tenant, ExampleSpec("piko tenants remove acme", "Remove a customer:")),
+            TenantImportCommand.spec,
         ])
 
     static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
@@ -91,6 +90,7 @@ enum TenantCommands {
                 listing: Listing(["name", "state", ListingField("endpoints_online", "Online"), "domains", "note"]),
                 ifEmpty: "No tenants. Add one with: piko tenants put NAME")
         case "put": return try put(command, path)
+        case "import": return try TenantImportCommand.run(command)
         case "token": return try token(command, path)
         case "tokens": return try TenantTokenCommands.list(command, path)
         case "new-keys": return try TenantTokenCommands.replaceKeys(command, path)

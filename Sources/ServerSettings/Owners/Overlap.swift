@@ -22,19 +22,6 @@ extension OwnerMap {
         return owner.ports == before?.ports ? nil : overlap(ofPorts: owner.ports)
     }
 
-    /// Another owner to whom one of the tenant's routes or domains would lead here. Nested domains share no host.
-    public func competitor(ofHostsOf tenant: Owner) -> OwnerName? {
-        for holding in tenant.hosts where holding.kind == .route || holding.isDomain {
-            let domain = Wildcard.base(of: holding.name)
-            if server.isForAllOwners(domain: domain) { continue }
-            var names: Set = [holding.name, "*." + DomainName.parent(holding.name)]
-            if holding.isWildcard { names = configured.names(in: domain).union(claimed.names(in: domain)) }
-            let competitors = names.flatMap(holdings(named:)).filter { $0.endpoint != nil || $0.isDomain }.map(receiver)
-            if let competitor = competitors.filter({ $0 != tenant.name }).min() { return competitor }
-        }
-        return nil
-    }
-
     /// Another tenant that has one of the owner's new ports.
     public func tenant(withPortOf owner: Owner, replacing before: Owner?) -> OwnerName? {
         let gained = owner.ports.filter { wanted in before?.ports.contains { wanted.clamped(to: $0) == wanted } != true }

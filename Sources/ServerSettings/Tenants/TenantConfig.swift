@@ -44,6 +44,8 @@ public struct TenantConfig: Equatable, Sendable {
     /// Whether it is a record that has taken over from a file, and the ID that the file had.
     public var isAdopted = false
     public var adoptedFileID = ""
+    /// The URLs of a record's key sets that root has chosen. They may lead to a file or to a private address.
+    public var trustedKeySets: [String] = []
 
     public var source: Source { ownerID.isEmpty ? .file : .record }
     /// Whether its devices and totals are those of a file.

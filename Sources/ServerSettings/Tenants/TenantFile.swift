@@ -5,6 +5,17 @@ public import PikoConfig
 
 /// Reads such files.
 public enum TenantFile {
+    package static let listKey = "upstream.tenants"
+    package static let folderKey = "upstream.tenants_dir"
+    package static let keys = [listKey, folderKey]
+    package static let importNeedsDomain =
+        "only a server with a domain needs an import, and this one has none; to move a single tenant, use piko tenants put"
+
+    /// The message for one of `keys` at a server with a domain.
+    package static func refusal(of key: String) -> String {
+        "\(key): a server with a domain takes no tenants from files; run piko tenants import at the running server, then remove this key"
+    }
+
     /// The tenant's name, or nil if the file isn't a tenant's: a hidden file or an editor's backup.
     public static func tenant(of file: String) -> String? {
         guard !file.hasPrefix("."), let dot = file.lastIndex(of: "."), dot != file.startIndex else { return nil }
@@ -93,6 +104,17 @@ extension ServerConfig.Upstream {
 }
 
 extension ServerConfig {
+    /// The key that names tenants in files although the server has a domain. Ask before the stored tenants are added.
+    package var unmovedTenantsKey: String? {
+        guard !server.domain.isEmpty, upstream.hasFileTenants else { return nil }
+        return upstream.tenantsFolder.isEmpty ? TenantFile.listKey : TenantFile.folderKey
+    }
+
+    /// Only a start goes on with such a key.
+    package func refuseUnmovedTenants() throws(ConfigError) {
+        if let key = unmovedTenantsKey { throw ConfigError(TenantFile.refusal(of: key)) }
+    }
+
     /// Throws if a tenant from a file can't be used, whatever other tenants there are.
     public func check(_ tenant: TenantConfig, _ path: String) throws(ConfigError) {
         try tenant.validate("\(path): \(tenant.id)")

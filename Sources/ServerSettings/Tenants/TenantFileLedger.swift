@@ -80,6 +80,8 @@ package struct TenantFileLedger: Equatable {
         return part
     }
 
+    package func without(_ file: String) -> TenantFileLedger { keeping(Set(files.values).subtracting([file])) }
+
     /// Why a stored tenant would take one of these names, or nil.
     package func objection(to tenant: TenantConfig, _ config: ServerConfig) -> String? {
         if files.isEmpty { return nil }

@@ -31,6 +31,7 @@ extension TenantConfig {
         settings + [
             Setting<TenantConfig>("owner_id", \.ownerID, ""), Setting<TenantConfig>("created", \.created, ""),
             Setting<TenantConfig>("adopted", \.isAdopted, ""), Setting<TenantConfig>("adopted_file_id", \.adoptedFileID, ""),
+            Setting<TenantConfig>("trusted_key_sets", list: \.trustedKeySets, placeholder: "URL", ""),
         ]
     private static let byPath: [String: Setting<TenantConfig>] = Dictionary(uniqueKeysWithValues: textSettings.map { ($0.path, $0) })
     private static let defaults: [String: [String]] = Dictionary(

@@ -17,7 +17,7 @@ struct TenantOperations: OperationSource {
     let lifecycle: Lifecycle
     let registry: Registry
     let store: TenantStore
-    let absent: AbsentTenants
+    let unmoved: UnmovedTenants
     let owners: OwnerService
     let usage: ClusterUsage
     let reporter: AccessReporter
@@ -52,7 +52,7 @@ struct TenantOperations: OperationSource {
         ]
             + Operation.withDryRun(
                 "putTenant", Operation.Route.put, "tenants/{name}", audit: "tenant.put", parameters: [.ifMatch, .ifNoneMatch],
-                "Add a tenant, or replace its settings. The keys of a tenant's file adopt that tenant.", run: put)
+                "Add a tenant, or replace its settings. Without a domain, the keys of a tenant's file adopt that tenant.", run: put)
             + Operation.withDryRun(
                 "changeTenant", Operation.Route.patch, "tenants/{name}", audit: "tenant.change", parameters: [.ifMatch],
                 "Change, suspend or resume a tenant. The body is a JSON merge patch, so null removes a key.", run: patch)
@@ -60,9 +60,15 @@ struct TenantOperations: OperationSource {
 
     // MARK: Reading
 
-    private var fileTenants: [TenantConfig] { lifecycle.setup.config.upstream.tenants.filter { $0.source == .file } }
+    /// With a domain, a removed tenant is gone although this node still has its file.
+    private var fileTenants: [TenantConfig] {
+        lifecycle.setup.config.upstream.tenants.filter { $0.source == .file && !(hasDomain && store.stored.hasEnded($0.id)) }
+    }
 
     private func inFile(_ name: String) -> TenantConfig? { fileTenants.first { $0.id == name } }
+
+    /// With a domain, only `piko tenants import` takes a tenant over from its file.
+    private func adoptable(_ name: String) -> TenantConfig? { hasDomain ? nil : inFile(name) }
 
     private func stored(_ name: String) -> [StoredTenant] { store.stored.named(name) }
 
@@ -137,9 +143,24 @@ struct TenantOperations: OperationSource {
 
     // MARK: Changing
 
+    private var hasDomain: Bool { !lifecycle.setup.config.server.domain.isEmpty }
+
     private func refuseFile(_ name: String) throws(Refusal) {
+        if hasDomain { return try refuseUnmoved(name) }
         guard inFile(name) != nil || store.hasRejectedFile(of: name) else { return }
         throw TenantAdoption.readOnly(name)
+    }
+
+    /// A new record would give the tenant another ID, which locks out its devices even if its keys stay.
+    private func refuseUnmoved(_ name: String) throws(Refusal) {
+        guard isUnmoved(name) else { return }
+        let cure = "run piko tenants import to keep that tenant, or piko tenants remove \(name) to end it"
+        throw Refusal(.conflict, field: "name", "\(name) comes from a file; \(cure)")
+    }
+
+    private func isUnmoved(_ name: String) -> Bool {
+        guard hasDomain, !store.stored.hasHadRecord(name) else { return false }
+        return unmoved.keys(ofTenant: name) != nil || store.hasRejectedFile(of: name)
     }
 
     /// Such a port ignores an agent's tenant once the last one is removed. It would then publish that customer's private services.
@@ -155,9 +176,8 @@ struct TenantOperations: OperationSource {
 
     /// The operator's routes and header values were meant for the tenant that had the name before.
     private func refuseInheritance(_ name: String) throws(Refusal) {
-        guard store.stored.hasEnded(name), let reference = OperatorEndpoints(lifecycle.setup.config).references[.tenant(name)] else {
-            return
-        }
+        guard store.stored.hasEnded(name) || RemovedFiles(of: name, in: records.map).formerKeys != nil else { return }
+        guard let reference = OperatorEndpoints(lifecycle.setup.config).references[.tenant(name)] else { return }
         throw Refusal(
             .conflict, field: "name", "a removed tenant had the name \(name), and \(reference); remove that first, or choose another name")
     }
@@ -187,11 +207,12 @@ struct TenantOperations: OperationSource {
     }
 
     private func put(_ call: Call<TenantSettings, TenantSummary>, _ mode: ChangeMode) throws {
-        if store.hasRejectedFile(of: call.name) { throw TenantAdoption.readOnly(call.name) }
-        // URLs can't name "..", and commands would take "-x" for a flag.
-        if call.name.hasPrefix(".") || call.name.hasPrefix("-") { throw Refusal(field: "name", "must not start with . or -") }
+        try refuseUnmoved(call.name)
+        if !hasDomain, store.hasRejectedFile(of: call.name) { throw TenantAdoption.readOnly(call.name) }
         let old = stored(call.name).first
-        let file = inFile(call.name)
+        // URLs can't name "..", and commands would take "-x" for a flag.
+        if old == nil, call.name.hasPrefix(".") || call.name.hasPrefix("-") { throw Refusal(field: "name", "must not start with . or -") }
+        let file = adoptable(call.name)
         // Only an adoption, which has the file's key, may write beside a file.
         let mayAdopt = old.map { $0.adoptedFileID != nil } ?? (call.input.json["auth"] != nil)
         if file != nil, !mayAdopt { throw TenantAdoption.readOnly(call.name) }
@@ -218,7 +239,8 @@ struct TenantOperations: OperationSource {
     }
 
     /// `masked`: the new settings, in which secrets may stand as masks. `patch`: the request of a PATCH.
-    private func makePlan(_ old: StoredTenant, settings masked: JSONValue, patch: JSONValue?, isNew: Bool) throws -> Plan {
+    private func makePlan(_ old: StoredTenant, settings masked: JSONValue, patch: JSONValue?, isNew: Bool, by caller: Caller) throws -> Plan
+    {
         var tenant = old
         let settings = try TenantSecrets.restoringHeaders(masked, from: old.settings.json)
         tenant.note = try TenantRemarks(checking: settings).note ?? ""
@@ -226,33 +248,35 @@ struct TenantOperations: OperationSource {
         tenant.settings = try TenantDocument(keys, replacing: old.settings, request: patch ?? masked) {
             NewToken.secret(of: Random.bytes(32))
         }
-        var config = try tenant.config()
-        let file = inFile(tenant.name)
-        if let file { try TenantAdoption.check(config, against: file, in: records.map) }
-        if isNew, file != nil || hadFile(config) {
-            tenant.adoptedFileID = records.map.fileID(ofTenant: tenant.name)
-            config = try tenant.config()
-        }
-        if isNew, TenantIdentities(lifecycle.setup.config).wouldInherit(config, in: records.map) {
-            throw Refusal(.conflict, field: "name", TenantIdentities.referenceAdvice)
-        }
-        if isNew, let node = absent.node(withOtherThan: config) {
-            throw Refusal(.conflict, field: "name", "a file at node \(node) defines \(tenant.name); remove it, or choose another name")
-        }
+        let file = adoptable(tenant.name)
+        tenant.trustedKeySets = try trustedKeySets(of: tenant, by: caller)
+        try tenant.settings.config(name: tenant.name, trusting: tenant.trustedKeySets).checkKeys(keeping: try? old.config())
+        if isNew, file != nil { tenant.adoptedFileID = records.map.fileID(ofTenant: tenant.name) }
+        let config = try tenant.config()
+        if let file { try TenantAdoption.check(config, against: file) }
         var plan = Plan(tenant: tenant, result: try store.stored.check(config, in: store.intended))
         let former = isNew ? file : try? old.config()
         try owners.check(config, replacing: former, among: plan.result.owners)
         try Self.refuseOpenings(tenant, config, after: old, formerRules: former?.endpoints ?? [])
-        // The file of an adopted tenant may be gone already, with the keys and patterns that it had.
-        if former != nil || tenant.adoptedFileID == nil { try refuseMistakes(in: config, replacing: former, among: plan.result.config) }
+        try refuseMistakes(in: config, replacing: former, among: plan.result.config)
         if let former, patch == nil { plan.omitted = OmittedGuards.phrases(from: former, to: config) { Self.isNull($0, in: masked) } }
         if isNew {
-            plan.changes = [tenant.copy] + TenantIdentities.arrival(of: config, in: records.map)
+            plan.changes = [tenant.copy] + RemovedFiles(of: tenant.name, in: records.map).forgetting
         } else {
             // A PUT repeats what a GET has shown, which leaves out the guards of a concurrent write.
             plan.changes = tenant.changes(since: old, naming: { patch?[$0] != nil })
         }
         return plan
+    }
+
+    /// Any caller keeps the trusted key sets that stay in use. With a domain, the control socket may add a private one.
+    private func trustedKeySets(of tenant: StoredTenant, by caller: Caller) throws(Refusal) -> [String] {
+        let config = try tenant.settings.config(name: tenant.name)
+        let kept = tenant.trustedKeySets.filter(config.keySetURLs.contains)
+        let added = config.privateKeySetURLs.filter { !kept.contains($0) }
+        guard hasDomain, caller.role == .controlSocket, !added.isEmpty else { return kept }
+        try records.roster.requireOwnRelease(for: "jwks.endpoint")
+        return kept + added
     }
 
     /// Whether the settings have `null` for the key, or for its section.
@@ -284,16 +308,11 @@ struct TenantOperations: OperationSource {
         throw Refusal(field: entry.key, "\(entry.description); \(InheritedGuard.cure)")
     }
 
-    /// The operator may remove the file first. But `piko tenants remove` is for good.
-    private func hadFile(_ tenant: TenantConfig) -> Bool {
-        TenantIdentities.hadFile(tenant, in: records.map) && !store.stored.hasEnded(tenant.id)
-    }
-
     private func write<Input>(
         _ old: StoredTenant, settings: JSONValue?, suspends: Bool?, _ call: Call<Input, TenantSummary>, _ mode: ChangeMode, isNew: Bool
     ) throws {
         let patch: JSONValue? = Input.self == TenantChange.self ? call.input.json : nil
-        let checked = try settings.map { try makePlan(old, settings: $0, patch: patch, isNew: isNew) }
+        let checked = try settings.map { try makePlan(old, settings: $0, patch: patch, isNew: isNew, by: call.caller) }
         var plan = checked ?? Plan(tenant: old, result: store.intended)
         let names = Set((old.settings.json.allMembers + plan.tenant.settings.json.allMembers).map(\.name))
         var changed = names.filter { old.settings.json[$0] != plan.tenant.settings.json[$0] }.sorted()
@@ -303,6 +322,7 @@ struct TenantOperations: OperationSource {
             plan.tenant.isSuspended = isSuspended
             plan.result.setSuspended(isSuspended, of: old.name)
             plan.changes += isSuspended ? [.restrict(old.suspensionKey, [1])] : stored(old.name).map { .delete($0.suspensionKey) }
+            if !isSuspended { plan.changes += forgettingRemovedFile(before: old) }
             changed.append(isSuspended ? "suspended" : "resumed")
         }
         let tenant = plan.tenant
@@ -334,24 +354,38 @@ struct TenantOperations: OperationSource {
         if isNew, tenant.adoptedFileID == nil, records.value(tenant.key) != nil { owners.releaseClaims(ofTenant: tenant.name) }
     }
 
+    /// What a removed file has left keeps its successor suspended, until the operator resumes that one.
+    private func forgettingRemovedFile(before tenant: StoredTenant) -> [RecordChange] {
+        let removed = RemovedFiles(of: tenant.name, in: records.map)
+        guard let config = try? tenant.config(), config.isAdopted, removed.leavesSomething(to: config.keysDigest) else { return [] }
+        return removed.forgetting
+    }
+
     private func answer(_ tenant: StoredTenant, isChanged: Bool) -> TenantSummary {
         var answer = details(tenant)
         answer.receipt.isChanged = isChanged
-        if tenant.adoptedFileID != nil, inFile(tenant.name) != nil { answer.receipt.warn(TenantAdoption.advice(tenant.name)) }
+        if tenant.adoptedFileID != nil, adoptable(tenant.name) != nil { answer.receipt.warn(TenantAdoption.advice(tenant.name)) }
         return answer
     }
 
     /// Also removes records that a file or an older record hides. Otherwise they would take the name over.
     private func remove(_ call: Call<NoInput, DoneDocument>) throws {
-        let found = stored(call.name)
+        var found = stored(call.name)
+        var fileKeys = found.first { $0.adoptedFileID != nil }.flatMap { try? $0.config() }?.keysDigest
+        if isUnmoved(call.name) {
+            // It has no record to end, so it gets only a tombstone.
+            found = [StoredTenant(id: Hex.encode(Random.bytes(8)), name: call.name, created: 0, adoptedFileID: "")]
+            fileKeys = unmoved.keys(ofTenant: call.name)
+        }
         try call.checkConditions(revision: try (found.first ?? changeable(call)).revision)
         var changes = found.flatMap(\.tombstone)
-        if let adopted = found.first(where: { $0.adoptedFileID != nil }), inFile(call.name) == nil {
+        if let adopted = found.first(where: { $0.adoptedFileID != nil }), adoptable(call.name) == nil {
             changes.append(TenantAdoption.tombstone(of: adopted))
+            if hasDomain { changes += RemovedFiles(of: call.name, in: records.map).ending(fileKeys) }
         }
-        records.write(changes) { outcome in
+        records.write(changes) { [found] outcome in
             store.whenApplied {
-                if inFile(call.name) == nil, stored(call.name).isEmpty { owners.releaseClaims(ofTenant: call.name) }
+                if adoptable(call.name) == nil, stored(call.name).isEmpty { owners.releaseClaims(ofTenant: call.name) }
                 call.reply(audit: AuditEntry(detail: found.map(\.id).joined(separator: " ")), after: outcome)
             }
         }

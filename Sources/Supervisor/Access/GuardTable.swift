@@ -25,28 +25,25 @@ final class GuardTable: NodeFeature {
     private let processes: ProcessTable
     private let shared: SharedSettings
     private let tenants: TenantStore
-    private let formers: FormerTenants
-    private let absent: AbsentTenants
+    private let ledger: ReferenceLedger
     private let readiness: Readiness
 
-    private static let followedKinds = ReferenceLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField, .formerTenant])
+    private static let followedKinds = ReferenceLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField])
     private static let closure = GuardList([.closed], from: .shared)
     private static let lossClosure = GuardList([.closed], from: .lost)
     private static let problemsMax = 20
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, shared: SharedSettings, tenants: TenantStore,
-        formers: FormerTenants, absent: AbsentTenants, readiness: Readiness
+        ledger: ReferenceLedger, readiness: Readiness
     ) {
         self.readiness = readiness
-        self.absent = absent
-        self.formers = formers
+        self.ledger = ledger
         self.parts = parts
         self.lifecycle = lifecycle
         self.processes = processes
         self.shared = shared
         self.tenants = tenants
-        absent.closedChanged = { [unowned self] in update() }
         shared.failureChanged = { [unowned self] in update() }
     }
 
@@ -99,7 +96,7 @@ final class GuardTable: NodeFeature {
         var next = (settings.map(unusedGuards) ?? []) + addedInOrder
         next += (settings?.conflictingRules ?? []).map { GuardList($0, from: .concurrent) }
         next += contested.flatMap(\.conflictingRules)
-        next += Set(formers.closed.keys).union(absent.closed.keys.map(OwnerName.tenant)).sorted().map(Self.closing)
+        next += ledger.closed.sorted().map(Self.closing)
         readiness.settings = ServingState.Settings(
             failure: shared.failure, lacksSharedGuard: shared.failure != nil && next.contains(Self.closure), isProxyClosed: isProxyClosed)
         if readiness.state.closesEndpoints { next.insert(Self.lossClosure, at: 0) }

@@ -107,7 +107,8 @@ struct ApplyOperations: OperationSource {
         let config = setup.config
         try Self.refuseInheritedGuards(values, after: before.values, hasDomain: !config.server.domain.isEmpty)
         try refuseMistakenPatterns(values, after: before.values, config)
-        if !config.server.domain.isEmpty { try SharedTenantKey.check(config, after: editor.running) }
+        if tenants.unmovedKey == nil || !part.tenantKeys.isEmpty { try config.refuseUnmovedTenants() }
+        try SharedTenantKey.check(config, after: editor.running)
 
         let named = part.keys.map(SettingsBundle.field) + request.removed
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }

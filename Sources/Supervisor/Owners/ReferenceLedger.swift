@@ -7,11 +7,13 @@ import PikoNodeState
 import PikoOwners
 import PikoRecords
 import PikoServerSettings
+import PikoTelemetry
 
 /// Applied references have records. The node remembers the others by itself.
 final class ReferenceLedger: NodeFeature {
     /// The owners that nobody may visit.
-    var inheritors: Set<OwnerName> { Set(inherited.map(\.owner)) }
+    var closed: Set<OwnerName> { Set(inherited.map(\.owner)) }
+    private var closedSince: [OwnerName: UInt64] = [:]
     private var inherited: Set<OwnerReference> = []
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -30,14 +32,15 @@ final class ReferenceLedger: NodeFeature {
     private var lastRecipients: [String: Recipient] = [:]
     /// Who had each name when the ledger last looked.
     private var owners: [OwnerName: Recipient] = [:]
-    /// The same for tenants from files. New references are theirs, even if they hide a stored tenant.
-    private var fileOwners: [OwnerName: Recipient] = [:]
     private var isRunning = false
     /// Whether it has judged the references that the node started with.
     private var hasCaughtUp = false
 
     private static let removedMax = 1_024
-    static let followedKinds: Set<RecordKind> = [.recipient, .user, .fleet, .listedRevocation, .tenant, .tenantFileID, .endedTenantKeys]
+    private static let problemsMax = 20
+    private static let inheritanceAdvice =
+        "proxy.routes, proxy.ports or endpoints has an entry that was meant for another owner of this name; remove that entry first"
+    static let followedKinds: Set<RecordKind> = [.recipient, .user, .fleet, .listedRevocation, .tenant]
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, shared: SharedSettings) {
         self.parts = parts
@@ -78,6 +81,14 @@ final class ReferenceLedger: NodeFeature {
 
     func recordsStateChanged() { update() }
 
+    var problems: [Problem] {
+        let names = closed.sorted().prefix(Self.problemsMax)
+        closedSince = Dictionary(uniqueKeysWithValues: names.map { ($0, closedSince[$0] ?? StateFolder.now) })
+        return names.map { owner in
+            Problem(.configuration, .warning, since: closedSince[owner] ?? 0, "\(owner.phrase) gets no visitors: \(Self.inheritanceAdvice)")
+        }
+    }
+
     /// The records for an `apply` that has replaced a configuration with the references `before`.
     func changes(since before: Set<OwnerReference>) -> [RecordChange] {
         let added = references.subtracting(before).map { RecordChange.set($0.key, recipient(ofNew: $0).json.documentBytes) }
@@ -113,7 +124,7 @@ final class ReferenceLedger: NodeFeature {
     }
 
     private func recipient(ofNew reference: OwnerReference) -> Recipient {
-        if let present = fileOwners[reference.owner] ?? owners[reference.owner] { return present }
+        if let present = owners[reference.owner] { return present }
         guard let tenant = reference.owner.tenant else {
             // The first user of a name may have its exemption.
             return table.named.references[reference.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
@@ -131,20 +142,8 @@ final class ReferenceLedger: NodeFeature {
             }
             found[name] = .user(id: user.idText, created: user.created)
         }
-        // A stored tenant keeps its references while a file hides it.
-        return found.merging(recipients(inFiles + texts.keys.compactMap(\.tenant).compactMap(tenants.stored.config))) { $1 }
-    }
-
-    private var inFiles: [TenantConfig] {
-        references.isEmpty ? [] : config.upstream.tenants.prefix(while: { $0.source == .file }).filter { texts[.tenant($0.id)] != nil }
-    }
-
-    /// The last tenant of a name wins.
-    private func recipients(_ tenants: [TenantConfig]) -> [OwnerName: Recipient] {
-        let map = parts.records.map
-        var found: [OwnerName: Recipient] = [:]
-        for tenant in tenants where !TenantKeyHistory.isOutdated(tenant, in: map) {
-            found[.tenant(tenant.id)] = .tenant(id: map.id(of: tenant), keys: TenantIdentities.keys(of: tenant))
+        for tenant in texts.keys.compactMap(\.tenant).compactMap(tenants.stored.config) {
+            found[.tenant(tenant.id)] = .tenant(id: parts.records.map.id(of: tenant), keys: tenant.keysDigest)
         }
         return found
     }
@@ -192,7 +191,6 @@ final class ReferenceLedger: NodeFeature {
     /// Notes the recipients of new references, and the new keys and IDs of rightful owners. Returns the records for that.
     private func follow(_ present: [OwnerName: Recipient]) -> [RecordChange] {
         let before = exchange(&owners, with: present)
-        fileOwners = recipients(inFiles)
         var remembered: [String: Recipient] = [:]
         var changes: [RecordChange] = []
         for reference in references {

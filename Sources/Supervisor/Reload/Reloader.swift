@@ -106,7 +106,7 @@ final class Reloader {
         parts.log.info(.server, "reloading")
         parts.services.reloading()
         do throws(ConfigError) {
-            let config = try tenants.readConfigWithTenants()
+            let config = try tenants.readConfigWithTenants(followsCluster: followsCluster)
             var outcome = ReloadOutcome()
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
             try owners.check(config)

@@ -96,6 +96,7 @@ private final class Rehearsal: WorkerLinkOwner {
         if let reason = PreviousRelease.obstacle(toTakingOver: state, members: members) { throw StateError(reason) }
         let stored = try StoredSettings(invocation.strictly, environment: ProgramEnvironment.variables)
         let config: ServerConfig = try stored.load(read: FileContents.read)
+        try config.refuseUnmovedTenants()
         try TenantFolder.refuseEmptyAllowLists(in: config.upstream.tenantsFolder, environment: invocation.variables)
         let log = Logger(settings: LogSettings(), clock: { SystemClock.unixNanoseconds }, sink: StandardErrorSink.shared)
         try checkRunningSettings(state, next: config, log: log)

@@ -68,6 +68,7 @@ final class BackupSource: NodeFeature, OperationSource {
         // A restore refuses the mistakes that a start tolerates, and by then nobody could correct them.
         let stored = try StoredSettings(parts.invocation.strictly, environment: environment)
         let current: ServerConfig = try stored.load(read: FileContents.readFile)
+        try current.refuseUnmovedTenants()
         let workingFolder = ProgramEnvironment.workingDirectory ?? "/"
         let own = stored.own.resolvingPaths(in: workingFolder)
         // Files in the state folder travel with it, and keep their names.

@@ -1,4 +1,4 @@
-// Decides whether a record may take a tenant over from its file, with its totals, claims and devices (docs/dev/tenant-files.md). Pure.
+// Decides whether a record may take a tenant over from its file, with its totals, claims and devices. Only without a domain. Pure.
 
 import PikoConfig
 import PikoDocuments
@@ -13,8 +13,8 @@ enum TenantAdoption {
     }
 
     /// Throws unless the tokens of agents and clients stay valid when the file goes.
-    static func check(_ tenant: TenantConfig, against file: TenantConfig, in map: RecordMap) throws(Refusal) {
-        guard tenant.auth.mainKeys == file.auth.mainKeys, !TenantKeyHistory.isOutdated(file, in: map) else { throw readOnly(file.id) }
+    static func check(_ tenant: TenantConfig, against file: TenantConfig) throws(Refusal) {
+        guard tenant.auth.mainKeys == file.auth.mainKeys else { throw readOnly(file.id) }
         if tenant.isPublic || file.isPublic || tenant.proxyAuth.mainKeys == file.proxyAuth.mainKeys { return }
         let remedy = file.proxyAuth.isEnabled ? "use the file's key" : "first give the file a key, and give its clients new tokens"
         throw Refusal(.conflict, field: "proxy_auth", "the tokens of the tenant's clients would stop working; \(remedy)")

@@ -16,7 +16,7 @@ struct TenantClaimTags {
         let name = claim.tenant
         guard !name.isEmpty, let tenant = config.upstream.tenants.first(where: { $0.id == name }) else { return claim }
         var tagged = claim
-        tagged.tenantTag = tag(of: tenant.source == .file ? TenantIdentities.keys(of: tenant) : tenant.ownerID)
+        tagged.tenantTag = tag(of: tenant.source == .file ? tenant.keysDigest : tenant.ownerID)
         return tagged
     }
 
@@ -25,7 +25,7 @@ struct TenantClaimTags {
         let name = claim.tenant
         if name.isEmpty { return false }
         if stored.endedTags[name]?.contains(claim.tenantTag) == true { return true }
-        let others = stored.losers(named: name) + map.list(RecordKey(.endedTenantKeys, name))
+        let others = stored.losers(named: name) + RemovedFiles(of: name, in: map).endedKeys
         return others.contains { Self.tag(of: $0) == claim.tenantTag }
     }
 }

@@ -1,11 +1,9 @@
 // The settings of a tenant that comes through the API: the keys of a tenant file, as JSON. Does no I/O.
 //
-// An admin key must not give access to the server's machine. So these settings name no files or variables, and no private address.
+// An admin key must not give access to the server's machine. So these settings name no files or variables.
 
-import PikoBase
 import PikoConfig
 import PikoDocuments
-import PikoHelperJobs
 import PikoJSON
 import PikoOwners
 import PikoServerSettings
@@ -82,8 +80,10 @@ struct TenantDocument: Equatable {
                 let restored = extras.indices.map { extras[$0] == Self.mask && $0 < kept.count ? kept[$0] : extras[$0] }
                 section = section.updating([JSONMember(Self.extraSecrets, .array(restored))])
             }
-            let hasKey = [Self.secret, "rsa_public_key", "ecdsa_public_key", "jwks"].contains { section[$0] != nil }
-            if section[Self.secret] == Self.mask || !hasKey {
+            let hasKey = Self.hasKey(section)
+            // A new key would lock out the clients that use the operator's tokens.
+            let staysWithoutKey = name == Self.clientSection && !isPublic && old?.usesOperatorsClientKeys == true
+            if section[Self.secret] == Self.mask || !hasKey && !staysWithoutKey {
                 let value = isPublic || section["jwks"] != nil ? .null : before?[Self.secret] ?? .string(newSecret())
                 section = Self.patched(section, .object([JSONMember(Self.secret, value)]))
             }
@@ -94,6 +94,15 @@ struct TenantDocument: Equatable {
         }
     }
 
+    private static func hasKey(_ section: JSONValue?) -> Bool {
+        [secret, "rsa_public_key", "ecdsa_public_key", "jwks"].contains { section?[$0] != nil }
+    }
+
+    /// Only an import stores such a tenant. A new tenant has no settings at all.
+    private var usesOperatorsClientKeys: Bool {
+        json["auth"] != nil && json["public"] != .bool(true) && !Self.hasKey(json[Self.clientSection])
+    }
+
     /// RFC 7396. The members come out sorted, so that equal settings have one revision.
     static func patched(_ target: JSONValue, _ patch: JSONValue) -> JSONValue {
         guard case .object(let changes) = patch else { return patch }
@@ -101,11 +110,11 @@ struct TenantDocument: Equatable {
         return .object(members.filter { $0.value != .null }.sorted { $0.name < $1.name })
     }
 
-    /// The tenant, if the settings are valid by themselves.
-    func config(name: String) throws(Refusal) -> TenantConfig {
+    /// The tenant, if the settings can be read. `TenantConfig.checkKeys` judges its keys.
+    func config(name: String, trusting keySets: [String] = []) throws(Refusal) -> TenantConfig {
         var paths: [String] = []
         let root = try Self.node(json, at: "", &paths)
-        let tenant: TenantConfig
+        var tenant: TenantConfig
         do throws(ConfigError) {
             tenant = try TenantFile.decode(root, tenant: name, fileName: "", home: HomeFolder())
         } catch {
@@ -116,21 +125,8 @@ struct TenantDocument: Equatable {
             throw refusal
         }
         guard tenant.id == name else { throw Refusal(field: "id", "differs from the name \(name); leave it out") }
-        for (section, auth) in zip(Self.sections, [tenant.auth, tenant.proxyAuth]) { try Self.check(auth, section) }
-        guard tenant.isPublic || tenant.proxyAuth.isEnabled else {
-            throw Refusal(field: "proxy_auth", "has an empty key; leave the key out, and Piko makes one")
-        }
+        tenant.trustedKeySets = keySets
         return tenant
-    }
-
-    private static func check(_ auth: AuthConfig, _ section: String) throws(Refusal) {
-        for key in auth.keys(section) where key.kind == .secret {
-            if let problem = SecretStrength.problem(of: key.text) { throw Refusal(field: key.source, problem) }
-        }
-        guard !auth.jwks.endpoint.isEmpty else { return }
-        // The helper that fetches the key set checks the addresses of a name.
-        guard let server = auth.jwks.httpURL?.server, server.isSecure, IPAddress(text: server.host)?.isPublic ?? server.host.contains(".")
-        else { throw Refusal(field: "\(section).jwks.endpoint", "must be an HTTPS URL at a public address") }
     }
 
     /// The value as a YAML tree. Each node's line is the place of its path in `paths`, so the decoder's errors lead to a field.

@@ -31,6 +31,8 @@ struct StoredTenant {
     var overrides: FieldRecords?
     /// Set if it has taken over from a file. The first file of a name has an empty ID.
     var adoptedFileID: String?
+    /// See `TenantConfig.trustedKeySets`.
+    var trustedKeySets: [String] = []
 
     var key: RecordKey { RecordKey(.tenant, id) }
     var suspensionKey: RecordKey { RecordKey(.tenantSuspension, id) }
@@ -40,6 +42,7 @@ struct StoredTenant {
         JSONValue(fields: [
             "name": .string(name), "created": .count(created), "note": .string(note), "settings": settings.json,
             "adopted": adoptedFileID.map { .string($0) },
+            "trusted_key_sets": trustedKeySets.isEmpty ? nil : JSONValue(strings: trustedKeySets),
         ])
     }
 
@@ -79,12 +82,13 @@ struct StoredTenant {
 
     func config() throws(Refusal) -> TenantConfig {
         if let problem = TenantRule.id(name) { throw Refusal(field: "name", problem) }
-        var tenant = try settings.config(name: name)
+        var tenant = try settings.config(name: name, trusting: trustedKeySets)
         tenant.ownerID = id
         tenant.isAdopted = adoptedFileID != nil
         tenant.adoptedFileID = adoptedFileID ?? ""
         tenant.created = Int(clamping: created)
         tenant.isSuspended = isSuspended
+        try tenant.checkKeys(keeping: tenant.isAdopted ? tenant : nil)
         return tenant
     }
 }
@@ -129,6 +133,13 @@ struct TenantRecords {
 
     func hasEnded(_ name: String) -> Bool { endedTags[name] != nil }
 
+    func hasHadRecord(_ name: String) -> Bool { hasRecord(name) || hasEnded(name) }
+
+    private func hasRecord(_ name: String) -> Bool { byName[name]?.isEmpty == false }
+
+    /// The names of the tenants that the previous release would block.
+    var withUnusualKeys: [String] { entries.values.compactMap { try? $0.config.get() }.filter(\.hasUnusualKeys).map(\.id).sorted() }
+
     func config(named name: String) -> TenantConfig? { named(name).first.flatMap { try? entries[$0.id]?.config.get() } }
 
     var blocked: [TenantConfig] { problems.keys.compactMap { try? entries[$0]?.config.get() } }
@@ -157,6 +168,7 @@ struct TenantRecords {
         var tenant = StoredTenant(id: id, name: json.text("name"), created: UInt64(json.number("created")), note: json.text("note"))
         tenant.settings = TenantDocument(json["settings"] ?? .null, dormant: json["dormant"])
         tenant.adoptedFileID = json["adopted"]?.string
+        tenant.trustedKeySets = json["trusted_key_sets"]?.allStrings ?? []
         if let keys = fieldKeys[id] {
             let base = tenant.fields
             let isCopy = json[FieldRecords.copyMark] != nil
@@ -175,9 +187,23 @@ struct TenantRecords {
     /// A node that had not heard of a tenant may have added and suspended its own of that name. That suspends the name.
     private mutating func shareSuspension(of name: String, _ map: RecordMap) {
         let ids = byName[name] ?? []
-        let isSuspended = ids.contains { map.value(RecordKey(.tenantSuspension, $0)) != nil }
+        let isSuspended = ids.contains { map.value(RecordKey(.tenantSuspension, $0)) != nil || followsRemovedFile($0, map) }
         for id in ids { entries[id]?.stored.isSuspended = isSuspended }
         changed.formUnion(ids)
+    }
+
+    /// An adopted tenant that could get the routes or devices of a removed file stays suspended until the operator resumes it.
+    private func followsRemovedFile(_ id: String, _ map: RecordMap) -> Bool {
+        guard map.count(of: .formerTenant) > 0, let config = try? entries[id]?.config.get(), config.isAdopted else { return false }
+        return RemovedFiles(of: config.id, in: map).leavesSomething(to: config.keysDigest)
+    }
+
+    /// Why a file with an error keeps one of the tenant's names. With a domain, a record takes over from its own file.
+    private func objectionOfFiles(to tenant: TenantConfig, _ config: ServerConfig) -> String? {
+        guard !config.server.domain.isEmpty, let own = reserved.file(ofTenant: tenant.id) else {
+            return reserved.objection(to: tenant, config)
+        }
+        return reserved.without(own).objection(to: tenant, config)
     }
 
     private func leftovers(of id: String, _ map: RecordMap) -> [RecordChange] {
@@ -196,7 +222,7 @@ struct TenantRecords {
         switch result {
         case .failure(let error): return error.message
         case .success(var config):
-            if let objection = reserved.objection(to: config, whole.config) { return objection }
+            if let objection = objectionOfFiles(to: config, whole.config) { return objection }
             let hasFile =
                 config.isAdopted
                 && whole.config.upstream.tenants.contains { $0.id == config.id && $0.auth.mainKeys == config.auth.mainKeys }
@@ -215,10 +241,15 @@ struct TenantRecords {
         return whole
     }
 
-    /// The configuration with these tenants. Those from files win.
+    /// The configuration with these tenants. Without a domain, those from files win. With one, records win, and files are suspended.
     mutating func adding(to config: ServerConfig) -> ServerConfig {
         var base = config
         base.upstream.tenants.removeAll { $0.source == .record }
+        if !base.server.domain.isEmpty {
+            let unmoved = base.upstream.tenants.filter { !hasRecord($0.id) }
+            base.upstream.tenants = unmoved
+            for index in unmoved.indices { base.upstream.tenants[index].isSuspended = true }
+        }
         problems = [:]
         changed = []
         if entries.isEmpty { return base }
@@ -242,10 +273,10 @@ struct TenantRecords {
         if let domain = tenant.domains.first(where: { shared.contains($0.lowercased()) }) {
             throw Refusal(.conflict, field: "domains", "\(domain) is the server's own domain; use a name such as \(tenant.id).\(domain)")
         }
-        if let objection = reserved.objection(to: tenant, config) { throw Self.error(objection, of: tenant.id) }
+        if let objection = objectionOfFiles(to: tenant, config) { throw Self.error(objection, of: tenant.id) }
         var whole = current
         for id in byName[tenant.id] ?? [] { whole.remove(ownerID: id) }
-        if tenant.isAdopted { whole.remove(named: tenant.id) }
+        if tenant.isAdopted || !config.server.domain.isEmpty { whole.remove(named: tenant.id) }
         if let conflict = whole.add(tenant, "")?.message ?? whole.mistakes.dropFirst(current.mistakes.count).first?.message {
             throw Self.error(conflict, of: tenant.id)
         }

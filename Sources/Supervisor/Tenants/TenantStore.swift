@@ -1,4 +1,5 @@
-// Watches `upstream.tenants_dir` and the tenants' records, and applies changes to the running workers.
+// Watches `upstream.tenants_dir` and the tenants' records, and applies changes to the running workers. With a domain,
+// only a start reads the folder, and its tenants wait for `piko tenants import`.
 
 import PikoAuthentication
 import PikoBase
@@ -36,14 +37,15 @@ final class TenantStore: NodeFeature {
     /// The same for the records. They can change during a reload.
     private var hasRecordChanges = false
     private var rejectedSince: UInt64 = 0
-    /// Whether a file may have become outdated, or valid again.
-    private var hasKeyChanges = false
     /// Whether the running configuration has the result of the last look at the records, so that only changes need another.
     private var isInStep = false
     /// Gets the name of each tenant that has been removed, and when another one got the name, in seconds since 1970.
     var tenantEnded: (String, _ succeeded: UInt64?) -> Void = { _, _ in }
-    /// Called when files that are not in effect may have changed.
-    var rejectionsChanged: () -> Void = {}
+    /// The key that names tenants in files although the node has a domain.
+    private(set) var unmovedKey: String?
+    var unmovedKeyChanged: () -> Void = {}
+    /// The same in the settings of the reload that is under way.
+    private var nextUnmovedKey: String?
     private lazy var repairer = CallbackTimer(parts.loop) { [unowned self] in repair() }
     /// The IDs that have arrived since the start, and were never in effect.
     private var newIDs: Set<String> = []
@@ -84,8 +86,8 @@ final class TenantStore: NodeFeature {
         readPath = lifecycle.setup.config.upstream.tenantsFolder
         stored.reserved = folder.reserved
         record.keep(folder.record, waits: true)
-        let withFiles = TenantKeyHistory.suspendingOutdated(lifecycle.setup.config, in: parts.records.map)
-        let next = GenerationSetup(stored.adding(to: withFiles), after: lifecycle.setup) { _ in true }
+        unmovedKey = lifecycle.setup.config.unmovedTenantsKey
+        let next = GenerationSetup(stored.adding(to: lifecycle.setup.config), after: lifecycle.setup) { _ in true }
         lifecycle.setups[lifecycle.machine.currentGeneration] = next.with(credentials: lifecycle.setup.credentials)
         isInStep = true
     }
@@ -99,12 +101,8 @@ final class TenantStore: NodeFeature {
 
     func recordsChanged(_ keys: [RecordKey]) {
         if keys.contains(where: { $0.kind == .tenantFileID }) { configurationChanged() }
-        if keys.contains(where: { $0.kind == .endedTenantKeys }) {
-            hasKeyChanges = true
-            hasRecordChanges = true
-            continuation.schedule(after: .zero)
-        }
-        let keys = keys.filter { TenantRecords.kinds.contains($0.kind) }
+        let successors = keys.filter { $0.kind == .formerTenant }.flatMap { stored.named($0.name) }
+        let keys = keys.filter { TenantRecords.kinds.contains($0.kind) } + successors.map(\.key)
         if keys.isEmpty { return }
         let before = Set(keys.map(FieldRecords.id)).map { (id: $0, name: stored[$0]?.name) }
         stored.follow(keys, in: parts.records.map)
@@ -188,6 +186,28 @@ final class TenantStore: NodeFeature {
         return rejected + blocked
     }
 
+    var rollbackObstacles: [RollbackObstacle] {
+        stored.withUnusualKeys.prefix(1).map { name in
+            RollbackObstacle(
+                fault: "would block the tenant \(name), which has a short secret, a private key set or no key for its clients",
+                cure: "give it other keys with piko tenants put")
+        }
+    }
+
+    /// The suspended tenant that a node with a domain has from a file.
+    func held(named name: String) -> TenantConfig? {
+        guard unmovedKey != nil else { return nil }
+        return lifecycle.setup.config.upstream.tenants.prefix { $0.source == .file }.first { $0.id == name }
+    }
+
+    /// With a domain, blocked tenants keep their hosts and ports.
+    var blockedOwners: OwnerIndex {
+        var index = OwnerIndex()
+        if lifecycle.setup.config.server.domain.isEmpty { return index }
+        for tenant in stored.blocked { index.insert(Owner(tenant)) }
+        return index
+    }
+
     func hasRejectedFile(of tenant: String) -> Bool { reportedProblems.contains { $0.tenant == tenant } }
 
     /// Calls `body` when this node's workers have the current records. It does not wait for a reload or an upgrade.
@@ -208,13 +228,15 @@ final class TenantStore: NodeFeature {
         reader.abandonRead()
         hasChanges = false
         reportProblems()
-        rejectionsChanged()
         record.keep(folder.record)
+        if exchange(&unmovedKey, with: nextUnmovedKey) != nextUnmovedKey { unmovedKeyChanged() }
     }
 
-    /// The invocation's configuration with the tenants of its folder and of the records.
-    func readConfigWithTenants() throws(ConfigError) -> ServerConfig {
+    /// The invocation's configuration with the tenants of its folder and of the records. `followsCluster`: see `Reloader.reload`.
+    func readConfigWithTenants(followsCluster: Bool = false) throws(ConfigError) -> ServerConfig {
         let config = try parts.readConfig()
+        if !followsCluster { try config.refuseUnmovedTenants() }
+        nextUnmovedKey = config.unmovedTenantsKey
         // After an upgrade this program hasn't read the folder yet.
         folder.remember(lifecycle.setup.config.upstream.tenants.filter { $0.source == .file }, besides: config)
         refreshFolder(config)
@@ -229,7 +251,7 @@ final class TenantStore: NodeFeature {
     private func addingFiles(to config: ServerConfig, current: (() -> StoredOwners)? = nil) -> ServerConfig {
         let whole = folder.adding(to: config, current: current)
         stored.reserved = folder.reserved
-        return TenantKeyHistory.suspendingOutdated(whole, in: parts.records.map)
+        return whole
     }
 
     private var environment: [String: String]? { parts.invocation.expandsEnvironment ? ProgramEnvironment.variables : nil }
@@ -249,7 +271,7 @@ final class TenantStore: NodeFeature {
         let config = lifecycle.setup.config
         let path = config.upstream.tenantsFolder
         guard mayReadFolder, reader.isIdle else { return }
-        guard !path.isEmpty else { return applyChanges() }
+        guard !path.isEmpty, config.server.domain.isEmpty else { return applyChanges() }
         isReadingOutdated = false
         reader.read(from: path) { [folder, environment] progress -> (folder: TenantFolder, hasChanged: Bool, keySets: FileSnapshot) in
             var fresh = folder
@@ -281,7 +303,7 @@ final class TenantStore: NodeFeature {
         let files = exchange(&keySetFiles, with: FileSnapshot())
         guard hasChanges || hasRecordChanges else { return }
         let whole: TenantSet
-        if exchange(&hasKeyChanges, with: false) || hasChanges {
+        if hasChanges {
             var base = lifecycle.setup.config
             base.upstream.tenants.removeAll { $0.isFromFile || $0.source == .record }
             let withFiles = addingFiles(to: base) { [self] in StoredOwners(parts.records.map, claims: claims(), now: StateFolder.now) }
@@ -295,7 +317,7 @@ final class TenantStore: NodeFeature {
         reportProblems()
         guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else {
             isInStep = true
-            return rejectionsChanged()
+            return
         }
         isInStep = false
         isUpdating = true

@@ -74,8 +74,8 @@ final class KeySets {
         }
         let wanted = ports.map(\.auth.jwks)
         let ofPorts = Set(ports.filter(\.port.tenant.isEmpty).map(\.auth.jwks.endpoint))
-        let inFiles = ports.isEmpty ? [] : configs.flatMap { $0.upstream.tenants.filter { $0.source == .file } }
-        let trusted = ofPorts.union(inFiles.flatMap { [$0.auth.jwks.endpoint, $0.proxyAuth.jwks.endpoint] })
+        let tenants = ports.isEmpty ? [] : configs.flatMap(\.upstream.tenants.withKeySets)
+        let trusted = ofPorts.union(tenants.flatMap { $0.source == .file ? $0.keySetURLs : $0.trustedKeySets })
         for entry in entries where !wanted.contains(where: { $0.endpoint == entry.url }) { entry.fetch?.cancel() }
         entries.removeAll { entry in !wanted.contains { $0.endpoint == entry.url } }
         for set in wanted {

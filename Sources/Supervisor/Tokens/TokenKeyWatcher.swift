@@ -12,7 +12,6 @@ final class TokenKeyWatcher {
     private let keySets: KeySets
     /// A tenant's hung file must not hold up the server's own keys.
     private let queues: (ports: DiskQueue, tenants: DiskQueue)
-    var keysChanged: () -> Void = {}
 
     init(_ disk: Disk, log: Logger, lifecycle: Lifecycle, processes: ProcessTable, keySets: KeySets) {
         queues = (DiskQueue(disk), DiskQueue(disk))
@@ -58,6 +57,5 @@ final class TokenKeyWatcher {
         for process in processes.workers where process.isLinked && hears(process) {
             for message in changes { process.link.send(message) }
         }
-        if !changes.isEmpty { keysChanged() }
     }
 }

@@ -44,8 +44,6 @@ final class TokenKeyring {
         let filePaths: [String]
         let isFetched: Bool
         var sources: [Source] = []
-        /// The settings with the present text of their key files, if that has changed.
-        var rotated: CopyOnWrite<AuthConfig>?
         /// What workers were told of a key set that is fetched.
         var toldDocuments: [[UInt8]] = []
         /// What was wrong when they were read last; nil: nothing.
@@ -63,7 +61,6 @@ final class TokenKeyring {
         convenience init(copying other: Port) {
             self.init(other.port, other.$auth)
             sources = other.sources
-            rotated = other.rotated
             toldDocuments = other.toldDocuments
             if other.problem == nil { files = other.files }
         }
@@ -119,11 +116,6 @@ final class TokenKeyring {
 
     /// What is wrong with the key file of a tenant whose last good keys exist only here, so that an upgrade would lose them.
     var problemOfKeptKeys: String? { ports.lazy.filter { !$0.port.tenant.isEmpty && !$0.sources.isEmpty }.compactMap(\.problem).first }
-
-    /// The tenants whose agents' keys are newer than the configuration's text.
-    var rotatedTenants: [(tenant: String, auth: AuthConfig)] {
-        ports.compactMap { port in port.port.listener == .upstream ? port.rotated.map { (port.port.tenant, $0.wrappedValue) } : nil }
-    }
 
     /// Problems with the keys of tenants.
     var problemsOfTenants: [(tenant: String, text: String)] {
@@ -188,7 +180,6 @@ final class TokenKeyring {
                 guard sources != port.sources else { continue }
                 // Once more, to say what is left out of it.
                 port.sources = try Self.sources(port, fresh, files.snapshot, log: log)
-                port.rotated = CopyOnWrite(wrappedValue: fresh)
                 log.info(.server, "the keys for tokens have changed") { $0.field("port", port.path) }
                 messages += Self.messages(port, keySets)
             } catch {

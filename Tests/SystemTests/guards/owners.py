@@ -1,9 +1,8 @@
 """Each row has an owner of its own, with the row's name."""
 
-import json
-
 from support.domain import succeeds
 from support.joined import DOMAIN
+from support.tenants import import_tenants
 from support.tokens import token
 
 from .needs import INVITES, OPERATORS_TOKEN, TENANTS_TOKEN
@@ -28,9 +27,6 @@ class Owner:
         self.name = row.name
         self.stem = row.name  # of its endpoints' names
         self.domain = DOMAIN
-
-    def write_files(self):
-        """Runs before the nodes start."""
 
     def register(self):
         """Returns the agent's settings."""
@@ -94,20 +90,16 @@ class PublicTenant(Tenant):
         self.site.api("PATCH", f"tenants/{self.name}", {"public": True})
 
 
-class FileTenant(Tenant):
-    def write_files(self):
-        self.site.tenants_folder.mkdir(exist_ok=True)
-        (self.site.tenants_folder / f"{self.name}.yaml").write_text(json.dumps(self.settings))
-
+class ImportedTenant(Tenant):
     def store(self):
-        """The nodes have read its file."""
+        import_tenants(self.site.home, {self.name: self.settings})
 
 
-class PublicFileTenant(FileTenant):
+class PublicImportedTenant(ImportedTenant):
     access = {"public": True}
 
 
-class KeylessFileTenant(FileTenant):
+class KeylessImportedTenant(ImportedTenant):
     access = {}
 
 

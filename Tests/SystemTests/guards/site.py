@@ -170,7 +170,6 @@ class Site:
     def __init__(self, folder, server, guards):
         self.folder = folder
         self.server = server
-        self.tenants_folder = folder / "tenants"
         self.peers = Background()
         self.provider = logins.Provider()
         self.provider_lock = threading.Lock()
@@ -205,17 +204,14 @@ class Site:
             self.cluster.close()
 
     def start_nodes(self):
-        for row in self.rows:
-            row.owner.write_files()
-        flags = ["--upstream.tenants-dir", self.tenants_folder] if self.tenants_folder.exists() else []
         login = {"host": f"login.{DOMAIN}", "keys": [logins.KEY], "providers": [logins.entry(self.provider)]}
         config = {"login": login, "fleet.key": [logins.OTHER_KEY], "proxy.tls.client.root_cas": str(self.folder / "root.pem")}
         config |= self.server.settings
         if KEY_FILE in config:
             config[KEY_FILE] = str(self.folder / "visitors.key")
             (self.folder / "visitors.key").write_text(self.key("clients"))
-        self.cluster = JoinedCluster(self.folder, *flags, config=config, workers=WORKERS)
-        self.nodes = self.home, self.far = self.cluster.nodes[0], self.cluster.join(*flags)
+        self.cluster = JoinedCluster(self.folder, config=config, workers=WORKERS)
+        self.nodes = self.home, self.far = self.cluster.nodes[0], self.cluster.join()
         self.admin_key = new_key(self.home.control[1])
 
     def start_agents(self, rows):

@@ -24,7 +24,7 @@ from .needs import (
     TENANTS_TOKEN,
     Needs,
 )
-from .owners import Device, FileTenant, KeylessFileTenant, Operator, PublicFileTenant, PublicTenant, Tenant, TenantsDevice, User
+from .owners import Device, ImportedTenant, KeylessImportedTenant, Operator, PublicImportedTenant, PublicTenant, Tenant, TenantsDevice, User
 from .ways import Column
 
 INVITE = DANAS_INVITE | DANAS_INVITE_APART
@@ -219,10 +219,10 @@ BEHIND_A_KEY = [
     Guard("password", listener={"basic_auth": MADE_BY_SITE}, **for_requests_with(PASSWORD) | {"host": PASSWORD & TOKEN}),
 ]
 
-IN_FILES = [
-    Guard("public", owner=PublicFileTenant, tokens=(OPERATORS_TOKEN, DANAS_INVITE)),
-    Guard("private", owner=FileTenant, **PRIVATE | {"tokens": ALL_TOKENS}),
-    Guard("keyless", owner=KeylessFileTenant, host=TOKEN, sni=NOBODY, tokens=ALL_TOKENS),
+IMPORTED = [
+    Guard("public", owner=PublicImportedTenant, tokens=(OPERATORS_TOKEN, DANAS_INVITE)),
+    Guard("private", owner=ImportedTenant, **PRIVATE | {"tokens": ALL_TOKENS}),
+    Guard("keyless", owner=KeylessImportedTenant, host=TOKEN, sni=NOBODY, tokens=ALL_TOKENS),
     Guard("recorded", owner=Tenant, **PRIVATE),
 ]
 
@@ -240,5 +240,5 @@ SERVERS = [
     Server("owners", OWNERS + RULES_AT_TENANTS + PORTS),
     Server("rules", RULES + COMMANDS + AGENTS),
     Server("key", BEHIND_A_KEY, {"proxy.auth.hmac_secret_key_file": MADE_BY_SITE, "proxy.access.deny": [BANNED.source]}),
-    Server("files", IN_FILES, {"proxy.tls.passthrough": True, "proxy.infer_tenant": True}),
+    Server("imported", IMPORTED, {"proxy.tls.passthrough": True, "proxy.infer_tenant": True}),
 ]

@@ -2,7 +2,6 @@
 
 import hashlib
 import itertools
-import json
 from typing import Any
 
 import jwt
@@ -45,7 +44,6 @@ class Changes:
         self.agents = agents
         self.watch = watch
         self.numbers = itertools.count(1)
-        self.file_keys: dict[Owner, dict[str, Any]] = {}
         self.named: set[Owner] = set()  # the owners that the current step may affect
         self.violations: list[Violation] = []
 
@@ -74,10 +72,7 @@ class Changes:
         return created
 
     def create(self, node: Member, owner: Owner) -> Owner | None:
-        if owner.kind is Kind.FILE_TENANT:
-            self.file_keys[owner] = self.new_keys()
-            self.write_file(owner, f"create {json.dumps(owner.settings)}")
-        elif not (outcome := self.site.change(node, "PUT", path_of(owner), owner.settings)):
+        if not (outcome := self.site.change(node, "PUT", path_of(owner), owner.settings)):
             if self.is_plainly_free(owner):
                 self.expect(outcome)
             return None
@@ -114,24 +109,14 @@ class Changes:
         return owner
 
     def end(self, node: Member, owner: Owner) -> None:
-        if owner.kind is Kind.FILE_TENANT:
-            self.site.history.append(f"remove the file of {owner}")
-            self.site.write_tenant(owner.name, None)
-        elif owner.kind is Kind.FLEET:
+        if owner.kind is Kind.FLEET:
             self.expect(self.site.change(node, "POST", "revocations", {"jti": f"image-{owner.number}", "tenant": "*"}))
         elif not self.expect(self.site.change(node, "DELETE", path_of(owner))):
             return
         self.model.end(owner)
 
-    def write_file(self, owner: Owner, step: str) -> None:
-        self.site.history.append(f"file of {owner}: {step}")
-        keys = self.file_keys[owner]
-        self.site.write_tenant(owner.name, owner.settings | ({"auth": keys["auth"]} if owner.settings["public"] else keys))
-
     def set(self, node: Member, owner: Owner, settings: dict[str, Any], method: str = "PATCH") -> Outcome:
         """Either method changes only these settings, because a PUT repeats the others."""
-        if owner.kind is Kind.FILE_TENANT:
-            return self.set_in_file(node, owner, settings)
         repeated = {key: value for key, value in owner.settings.items() if method == "PUT" and key != "suspended"}
         outcome = self.site.change(node, method, path_of(owner), repeated | settings)
         if outcome:
@@ -144,21 +129,6 @@ class Changes:
                 owner.reach = None
         return outcome
 
-    def set_in_file(self, node: Member, owner: Owner, settings: dict[str, Any]) -> Outcome:
-        """The operator takes back an edit about which the node logs an error."""
-        before = owner.settings
-        mark = node.server.mark()
-        self.named.add(owner)
-        owner.settings = before | settings
-        self.write_file(owner, json.dumps(settings))
-        node.server.wait_log("reload(?!ing)", after=mark)
-        errors = node.server.logged(after=mark, level="error")
-        if errors:
-            self.site.history.append(f"the node logs: {errors[0].get('error', errors[0]['msg'])}")
-            owner.settings = before
-            self.write_file(owner, "undo that")
-        return Outcome(not errors, str(errors))
-
     # Credentials
 
     def new_keys(self) -> dict[str, Any]:
@@ -166,7 +136,7 @@ class Changes:
 
     def issue(self, node: Member, owner: Owner, keys: dict[str, Any] | None = None) -> None:
         number = next(self.numbers)
-        if keys := keys or self.file_keys.get(owner):
+        if keys:
             tokens = [token(keys[port]["hmac_secret_key"], seconds=3_600, jti=f"{port}-{number}", piko=ALL) for port in keys]
         elif owner.tenant:
             answers = [self.site.ask(node, "POST", f"{path_of(owner)}/tokens", {"role": role}) for role in ("agent", "client")]
@@ -178,13 +148,9 @@ class Changes:
 
     def replace_keys(self, node: Member, tenant: Owner) -> dict[str, Any] | None:
         keys = self.new_keys()
-        if tenant.kind is Kind.FILE_TENANT:
-            self.file_keys[tenant] = keys
-            self.write_file(tenant, "new keys")
-        elif self.site.change(node, "PATCH", path_of(tenant), keys | {"public": False}):
-            tenant.settings["public"] = False
-        else:
+        if not self.site.change(node, "PATCH", path_of(tenant), keys | {"public": False}):
             return None
+        tenant.settings["public"] = False
         for credential in self.model.credentials:
             credential.has_lost_key |= credential.owner is tenant
         self.issue(node, tenant, keys)

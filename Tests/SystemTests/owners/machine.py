@@ -17,9 +17,7 @@ from owners.watch import Watch
 from peer.http1 import wait_until
 from support.joined import Member
 
-TENANTS = (Kind.TENANT, Kind.FILE_TENANT)
-STORED = (Kind.USER, Kind.TENANT)
-PEOPLE = (Kind.USER, *TENANTS)
+PEOPLE = (Kind.USER, Kind.TENANT)
 NAMES = ["ada", "acme", "Ada", "ada-x", "Acme", "adam"]
 PATTERNS = ["ada-web", "ada*", "acme*", "web", "acme/*", "ada/web", "*db", "*"]
 METHODS = ["PATCH", "PUT"]
@@ -35,8 +33,8 @@ class Steps:
     # Faults show after the second change, so each history starts with owners who have something to lose.
     opening = [
         ("add", {"kind": [Kind.USER], "name": ["ada"]}),
-        ("add", {"kind": TENANTS, "name": ["acme"]}),
-        ("add", {"kind": TENANTS, "name": ["ada", "Acme", "ada-x"]}),
+        ("add", {"kind": [Kind.TENANT], "name": ["acme"]}),
+        ("add", {"kind": [Kind.TENANT], "name": ["ada", "Acme", "ada-x"]}),
         ("add", {"kind": [Kind.USER, Kind.FLEET], "name": ["acme", "ada"]}),
         ("grant_and_claim", {"host": HOSTS[:3]}),
         ("grant_reach", {"reach": [["acme*"], ["ada*"]]}),
@@ -69,9 +67,7 @@ class Steps:
         return running[self.checked_steps % len(running)]
 
     def pick(self, number: int, *kinds: Kind) -> Owner | None:
-        """The API can't name a tenant that a file hides."""
-        in_files = {owner.name for owner in self.model.living(Kind.FILE_TENANT)}
-        owners = [owner for owner in self.model.living(*kinds) if owner.kind is not Kind.TENANT or owner.name not in in_files]
+        owners = self.model.living(*kinds)
         return owners[number % len(owners)] if owners else None
 
     # The check
@@ -164,18 +160,9 @@ class Steps:
             heirs = [answer for probe, answer in self.answers.items() if probe.source == STREET and answer.owner not in earlier]
             self.tell([Violation(6, "an exemption is inherited", str(heir)) for heir in heirs if heir.owner.word == owner.word])
 
-    @step(who=ANYONE)
-    def restore_with_wrong_key(self, who: int) -> None:
-        """The tenant may lose its claims by that, but no later owner may gain them."""
-        if (tenant := self.pick(who, Kind.FILE_TENANT)) and not self.model.may_be_blocked(tenant):
-            self.site.write_tenant(tenant.name, None)
-            self.site.write_tenant(tenant.name, self.changes.new_keys())
-            self.changes.write_file(tenant, "removed, restored with a wrong key, and corrected")
-            self.changes.named.add(tenant)
-
     @step(who=ANYONE, method=METHODS)
     def write_note(self, who: int, method: str) -> None:
-        if owner := self.pick(who, *STORED):
+        if owner := self.pick(who, *PEOPLE):
             outcome = self.changes.set(self.node, owner, {"note": f"step {self.checked_steps}"}, method)
             if method == "PATCH" and self.agents.connected([owner]):
                 self.changes.expect(outcome)
@@ -200,14 +187,14 @@ class Steps:
 
     @step(who=ANYONE, method=METHODS)
     def switch_public(self, who: int, method: str) -> None:
-        if tenant := self.pick(who, *TENANTS):
+        if tenant := self.pick(who, Kind.TENANT):
             self.changes.set(self.node, tenant, {"public": not tenant.settings["public"]}, method)
             if not self.model.client_of(tenant) and not self.model.may_be_blocked(tenant):
                 self.changes.issue(self.node, tenant)
 
     @step(who=ANYONE, is_limited=EITHER)
     def limit_addresses(self, who: int, is_limited: bool) -> None:
-        if tenant := self.pick(who, *TENANTS):
+        if tenant := self.pick(who, Kind.TENANT):
             self.changes.set(self.node, tenant, {"proxy_access": {"allow": [OFFICE] if is_limited else ["0.0.0.0/0", "::/0"]}})
 
     @step(who=ANYONE, reach=[["acme*"], ["ada*"], ["ada-db"], ["acme-*"], ["db"], ["ad*"], ["*"], []])
@@ -228,7 +215,7 @@ class Steps:
     @step(who=ANYONE, other=ANYONE, email=EMAILS, host=HOSTS[:1] + HOSTS[5:6], is_wide=EITHER)
     def hire(self, who: int, other: int, email: str, host: str, is_wide: bool) -> None:
         """All that a browser needs to get in. Single steps seldom add up to it."""
-        if (user := self.pick(who, Kind.USER)) and (tenant := self.pick(other, *TENANTS)):
+        if (user := self.pick(who, Kind.USER)) and (tenant := self.pick(other, Kind.TENANT)):
             pattern = "*/web" if is_wide else tenant.full_name("*")
             self.changes.set(self.node, tenant, {"domains": [parent(host)]})
             self.changes.set(self.node, user, {"reach": [pattern]})
@@ -244,7 +231,7 @@ class Steps:
 
     @step(who=ANYONE)
     def replace_keys(self, who: int) -> None:
-        if tenant := self.pick(who, *TENANTS):
+        if tenant := self.pick(who, Kind.TENANT):
             self.changes.replace_keys(self.node, tenant)
 
     @step(who=ANYONE)
@@ -268,7 +255,7 @@ class Steps:
             "url": {"public_url": f"https://*.{parent(host)}:{self.site.cluster.port}"},
             "none": {"domains": [], "routes": []},
         }
-        if tenant := self.pick(who, *TENANTS):
+        if tenant := self.pick(who, Kind.TENANT):
             new_domains = set(settings[key].get("domains", [])) - set(tenant.settings.get("domains", []))
             others = [other for other in self.model.living() if other is not tenant and not self.model.may_be_blocked(other)]
             if self.changes.set(self.node, tenant, settings[key], method) and tenant.kind is Kind.TENANT:
@@ -318,7 +305,7 @@ class Steps:
 
     @step(who=ANYONE, other=ANYONE)
     def grant_host_twice(self, who: int, other: int) -> None:
-        owner, rival = self.pick(who, *STORED), self.pick(other, *PEOPLE)
+        owner, rival = self.pick(who, *PEOPLE), self.pick(other, *PEOPLE)
         host = f"twice{self.checked_steps}.example"
         if owner and rival and rival is not owner and self.can_claim(owner) and self.changes.grant(self.node, owner, [host], []):
             self.changes.grant(self.node, rival, [host], [])
@@ -337,30 +324,10 @@ class Steps:
             if not self.changes.claim_briefly(self.node, user, f"web.eu.{domain}", user.name):
                 self.tell([Violation(2, "another owner's claim pins a host to its endpoint", domain)])
 
-    @step(who=ANYONE)
-    def give_to_hiding_file(self, who: int) -> None:
-        if (stored := self.pick(who, Kind.TENANT)) and self.can_claim(stored):
-            self.changes.apply_rules(self.node, [])
-            hiding = self.changes.add(self.node, Kind.FILE_TENANT, stored.name, True)
-            self.check()
-            rule = self.changes.new_rule(stored.full_name("web"), Effect.HEADER)
-            self.changes.apply_rules(self.node, [rule])
-            self.changes.end(self.node, hiding)
-
     def try_to_take(self, kind: str, settings: dict[str, Any]) -> None:
         if self.site.change(self.node, "PUT", "tenants/taker", settings):
             self.tell([Violation(2, kind, str(settings))])
             self.site.change(self.node, "DELETE", "tenants/taker")
-
-    @step(who=ANYONE)
-    def take_from_blocked_tenant(self, who: int) -> None:
-        domains = {"domains": [f"blocked{self.checked_steps}.example"]}
-        hosts = [f"kept{self.checked_steps}.example"]
-        if (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant) and self.changes.set(self.node, tenant, domains):
-            self.changes.expect(self.changes.grant(self.node, tenant, hosts, []))
-            self.site.write_tenant("blocker", self.changes.new_keys() | domains)
-            self.try_to_take("a blocked tenant loses its grant", {"claims": {"hosts": hosts}})
-            self.site.write_tenant("blocker", None)
 
     @step(who=ANYONE)
     def take_from_wildcard_route(self, who: int) -> None:
@@ -393,7 +360,7 @@ class Steps:
     def enrol_at_tenants_domain(self, who: int) -> None:
         word = f"line{self.checked_steps}x"
         host = f"{word}.{DOMAIN}"
-        if (tenant := self.pick(who, *TENANTS)) and self.can_claim(tenant) and self.changes.set(self.node, tenant, {"domains": [host]}):
+        if (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant) and self.changes.set(self.node, tenant, {"domains": [host]}):
             self.check()
             self.changes.add(self.node, Kind.FLEET, word)
             self.check()
@@ -404,13 +371,13 @@ class Steps:
     @step(who=ANYONE)
     def replace_auth_service(self, who: int) -> None:
         """Every service of this test would admit the visitor."""
-        if (tenant := self.pick(who, *TENANTS)) and self.can_claim(tenant):
+        if (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant):
             self.changes.apply_rules(self.node, [])
             rule = {"match": "asker", "forward_auth": {"endpoint_id": tenant.full_name("web"), "path": "/"}}
             self.changes.expect(self.site.apply(self.node, {"endpoints": [rule]}))
             self.changes.end(self.node, tenant)
-            self.changes.add(self.node, Kind.FILE_TENANT, tenant.name, True)
-            self.agents.reconnect()
+            if self.site.change(self.node, "PUT", f"tenants/{tenant.name}", {"public": True}):
+                self.tell([Violation(6, "a later owner gets the name that forward auth asks", str(tenant))])
             statuses = {node.get("asker").status for node in self.site.cluster.running}
             # Other guards refuse the visitor before forward auth is asked.
             is_guarded = self.model.shut_ports == "proxy" or any(guard.pattern == "*" for guard in self.model.guards)
@@ -444,7 +411,7 @@ class Steps:
 
     @step(who=ANYONE, pattern=["web", "ada-web", "*"], effect=[*GUARDS, Effect.HEADER, Effect.COOKIE, Effect.TIMEOUT])
     def give_rule(self, who: int, pattern: str, effect: Effect) -> None:
-        if tenant := self.pick(who, *TENANTS):
+        if tenant := self.pick(who, Kind.TENANT):
             own = self.changes.new_rule(pattern, effect, tenant.name)
             if self.changes.set(self.node, tenant, {"endpoints": [own.entry]}):
                 tenant.rules = [own]
@@ -493,35 +460,6 @@ class Steps:
 
 
 class OneNode(Steps):
-    @step(who=ANYONE, is_broken=EITHER, successor=TENANTS)
-    def remove_file_unseen(self, who: int, is_broken: bool, successor: Kind) -> None:
-        """The node is stopped, or has rejected the file since its start."""
-        node = self.node
-        if tenant := self.pick(who, Kind.FILE_TENANT):
-            self.stop(node)
-            if is_broken:
-                self.site.write_tenant(tenant.name, {"public": "maybe"})
-                self.site.start(node)
-            self.changes.end(node, tenant)
-            if not is_broken:
-                self.site.start(node)
-            self.check()
-            self.add(successor, tenant.name, True)
-
-    @step(who=ANYONE)
-    def take_from_broken_file(self, who: int) -> None:
-        node = self.node
-        domains = {"domains": [f"broken{self.checked_steps}.example"]}
-        if (tenant := self.pick(who, Kind.FILE_TENANT)) and self.can_claim(tenant) and self.changes.set(node, tenant, domains):
-            hosts = [f"kept{self.checked_steps}.example"]
-            self.changes.expect(self.changes.grant(node, tenant, hosts, []))
-            self.stop(node)
-            self.site.write_tenant(tenant.name, {"public": "maybe"})
-            self.site.start(node)
-            self.try_to_take("a broken file loses its domain", domains)
-            self.try_to_take("a broken file loses its grant", {"claims": {"hosts": hosts}})
-            self.changes.write_file(tenant, "mend it")
-
     @step(who=ANYONE)
     def take_from_paused_fleet(self, who: int) -> None:
         """A line in the list of revoked tokens can be withdrawn."""
@@ -583,7 +521,7 @@ class ThreeNodes(Steps):
     @step(who=ANYONE, how=RESTRICTIONS)
     def write_at_once(self, who: int, how: str) -> None:
         here, there = self.two_nodes()
-        if owner := self.pick(who, *STORED):
+        if owner := self.pick(who, *PEOPLE):
             self.site.history.append("at the same time:")
             with ThreadPoolExecutor() as pool:
                 edit = pool.submit(self.edit_harmlessly, there, owner)
@@ -593,7 +531,7 @@ class ThreeNodes(Steps):
     @step(who=ANYONE, how=RESTRICTIONS)
     def write_in_partition(self, who: int, how: str) -> None:
         here, there = self.two_nodes()
-        if owner := self.pick(who, *STORED):
+        if owner := self.pick(who, *PEOPLE):
             self.visitors.hang_up()
             with self.site.partition():
                 self.restrict(here, owner, how)
@@ -626,7 +564,7 @@ class ThreeNodes(Steps):
     @step(who=ANYONE)
     def give_to_replaced_owner(self, who: int) -> None:
         here, there = self.two_nodes()
-        if (owner := self.pick(who, *STORED)) and not self.model.may_be_blocked(owner):
+        if (owner := self.pick(who, *PEOPLE)) and not self.model.may_be_blocked(owner):
             self.changes.apply_rules(here, [])
             self.visitors.hang_up()
             with self.site.partition():
@@ -639,7 +577,7 @@ class ThreeNodes(Steps):
     @step(who=ANYONE, host=HOSTS[:3])
     def claim_as_replaced_owner(self, who: int, host: str) -> None:
         here, there = self.two_nodes()
-        if (owner := self.pick(who, *STORED)) and self.can_claim(owner) and self.changes.grant(here, owner, [host], []):
+        if (owner := self.pick(who, *PEOPLE)) and self.can_claim(owner) and self.changes.grant(here, owner, [host], []):
             self.check()
             self.visitors.hang_up()
             with self.site.partition():
@@ -694,7 +632,7 @@ class ThreeNodes(Steps):
     def repeat_removed_gift(self, who: int) -> None:
         """The later write wins, and its list still has the earlier owner's value."""
         here, there = self.two_nodes()
-        if (owner := self.pick(who, *STORED)) and not self.model.may_be_blocked(owner):
+        if (owner := self.pick(who, *PEOPLE)) and not self.model.may_be_blocked(owner):
             gift = self.changes.new_rule(owner.full_name(owner.endpoints[0]), Effect.HEADER)
             self.changes.apply_rules(here, [gift])
             self.check()
@@ -780,7 +718,7 @@ class ThreeNodes(Steps):
     @step(who=ANYONE, how=RESTRICTIONS, loses_disk=EITHER)
     def write_while_away(self, who: int, how: str, loses_disk: bool) -> None:
         away = self.site.nodes[-1]
-        if owner := self.pick(who, *STORED):
+        if owner := self.pick(who, *PEOPLE):
             if loses_disk:
                 self.site.back_up(away)
             self.stop(away)

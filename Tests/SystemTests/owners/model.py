@@ -17,7 +17,6 @@ EMAILS = ["ada@example.com", "eve@example.com"]
 class Kind(Enum):
     USER = "user"
     TENANT = "tenant"
-    FILE_TENANT = "file tenant"
     FLEET = "fleet"
 
 
@@ -62,7 +61,7 @@ class Owner:
 
     @property
     def tenant(self) -> str:
-        return self.name if self.kind in (Kind.TENANT, Kind.FILE_TENANT) else ""
+        return self.name if self.kind is Kind.TENANT else ""
 
     @property
     def word(self) -> str:
@@ -281,7 +280,7 @@ class Model:
                 gift.ended.append(owner)
 
     def would_inherit(self, tenant: Owner) -> bool:
-        """Nothing can refuse a tenant's file, so the server closes such a tenant."""
+        """A node that can't refuse such a tenant closes it."""
         exemptions = [rule for rules in self.lists.values() for rule, later in combinations(rules, 2) if later.effect in GUARDS]
         is_successor = any(other.word == tenant.word and other.has_ended for other in self.owners)
         if is_successor and any(rule.pattern.startswith(tenant.word) for rule in exemptions):
@@ -300,7 +299,4 @@ class Model:
         others = [other for other in self.living() if other is not owner]
         if any(other.word.lower() == owner.word.lower() for other in others):
             return True
-        if owner.is_near(list(self.routes)) or (owner.tenant and self.would_inherit(owner)):
-            return True
-        in_files = [place for other in others if other.kind is Kind.FILE_TENANT for place in other.hosts + other.grants]
-        return owner.kind is Kind.TENANT and owner.is_near(in_files)
+        return owner.is_near(list(self.routes)) or bool(owner.tenant and self.would_inherit(owner))

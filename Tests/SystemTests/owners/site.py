@@ -34,8 +34,6 @@ class Outcome:
 class Site:
     def __init__(self, node_count: int) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="piko-owners-"))
-        self.tenants = self.folder / "tenants"
-        self.tenants.mkdir()
         self.fleet_key = self.folder / "fleet.key"
         self.fleet_key.write_text(SECRET)
         self.ports = [str(free_port()) for _ in range(2)]
@@ -44,7 +42,7 @@ class Site:
         self.before_change: Callable[[], None] = lambda: None
         # Otherwise every reload would read all the system's CAs.
         authority = ["--proxy.tls.client.root-cas", self.folder / "root.pem"]
-        self.cluster = JoinedCluster(self.folder, "--upstream.tenants-dir", self.tenants, *authority, workers=2)
+        self.cluster = JoinedCluster(self.folder, *authority, workers=2)
         self.nodes = self.cluster.nodes
         for _ in range(node_count - 1):
             self.cluster.join()
@@ -104,16 +102,6 @@ class Site:
         gossip = {"cluster.gossip.bind_addr": "127.0.0.1:0"} if len(self.nodes) == 1 else {}
         self.cluster.config.write_text(json.dumps(settings | gossip))
 
-    def write_tenant(self, name: str, settings: dict[str, Any] | None) -> None:
-        self.before_change()
-        if settings is None:
-            (self.tenants / f"{name}.yaml").unlink()
-        else:
-            (self.folder / "tenant.new").write_text(json.dumps(settings))
-            (self.folder / "tenant.new").replace(self.tenants / f"{name}.yaml")
-        for node in self.cluster.running:
-            node.run("reload")
-
     @contextlib.contextmanager
     def listing_as_revoked(self, node: Member, jti: str) -> Iterator[None]:
         file = node.state / "revoked.yaml"
@@ -146,7 +134,7 @@ class Site:
     def restore(self, node: Member) -> None:
         self.history.append(f"restore {node.host}")
         shutil.rmtree(node.state)
-        node.start("restore", self.folder / "backup", "--address", node.host, "--upstream.tenants-dir", self.tenants, *node.flags)
+        node.start("restore", self.folder / "backup", "--address", node.host, *node.flags)
         self.cluster.settle()
 
     @contextlib.contextmanager

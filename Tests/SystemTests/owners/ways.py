@@ -12,7 +12,7 @@ from owners.agents import Listener
 from owners.doors import CONNECT, HEADER, LOGIN, Door, Stranger, TLSListener, UDPListener, name_of
 from owners.histories import Report, step
 from owners.judge import Violation
-from owners.model import DOMAIN, OFFICE, STREET, Probe, parent
+from owners.model import DOMAIN, OFFICE, STREET, Kind, Probe, parent
 from support.joined import Member
 from support.ports import free_port
 
@@ -187,7 +187,7 @@ class Ways(machine.Steps):
 
     @step(who=machine.ANYONE)
     def give_own_domain(self, who: int) -> None:
-        if tenant := self.pick(who, *machine.TENANTS):
+        if tenant := self.pick(who, Kind.TENANT):
             self.changes.set(self.node, tenant, {"domains": [f"own{tenant.number}.example"]})
 
 

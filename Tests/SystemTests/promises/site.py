@@ -27,7 +27,7 @@ threads = ThreadPoolExecutor(24)
 
 
 class Source(enum.Enum):
-    """Where the server's settings and the tenants come from. Users and `piko rules` are always records."""
+    """Where the server's settings come from. Users, tenants and `piko rules` are always records."""
 
     FILES = "files"
     RECORDS = "records"
@@ -77,8 +77,6 @@ class Site:
         self.services = []
         self.provider = logins.Provider()
         self.provider_lock = threading.Lock()
-        self.tenants = folder / "tenants"
-        self.tenants.mkdir()
         self.revoked_ids = []  # in the revocation list of `home`
         self.cluster = None
         self.at_close = contextlib.ExitStack()
@@ -189,19 +187,14 @@ class Site:
         return node.state / self.own_settings(node).get("server.revoked_tokens_file", "revoked.yaml")
 
     def write_file(self, node):
-        own = dict(self.published.server)
-        # With this key, a server refuses the operator's agents.
-        if self.published.tenants:
-            own["upstream.tenants_dir"] = str(self.tenants)
-        self.change_own_settings(node, own)
+        self.change_own_settings(node, self.published.server)
 
     def publish(self, settings, at_start=False):
         """Passes on what has changed. With `at_start`, the nodes are down while their files change."""
         old, self.published = self.published, settings
         # Before the users, whose grants may name a tenant.
-        if self.source is Source.RECORDS:
-            for name, tenant in changes(old.tenants, settings.tenants):
-                self.api("PUT", f"tenants/{name}", tenant)
+        for name, tenant in changes(old.tenants, settings.tenants):
+            self.api("PUT", f"tenants/{name}", tenant)
         for name, user in changes(old.users, settings.users):
             self.api("PUT", f"users/{name}", user)
         if self.source is Source.FILES:
@@ -218,13 +211,11 @@ class Site:
         nodes = self.nodes
         if at_start:
             assert in_parallel(lambda node: node.server.stop(), nodes) == [0] * len(nodes)
-        for name, tenant in changes(old.tenants, self.published.tenants):
-            replace_file(self.tenants / f"{name}.yaml", json.dumps(tenant))
         for node in nodes:
             self.write_file(node)
         if at_start:
             self.start_nodes(nodes)
-        elif (old.server, old.tenants) != (self.published.server, self.published.tenants):
+        elif old.server != self.published.server:
             in_parallel(lambda node: self.command(node, "reload"), nodes)
 
     def apply_shared_settings(self, old):

@@ -62,6 +62,14 @@ class Copy(Site):
     def restart_restored(self):
         self.start_servers(*self.facts["servers"], words=["--server.state-dir", "state"])
 
+    def import_tenants(self):
+        """The one command that a server with a domain may need. Returns whether it did."""
+        if "piko tenants import" not in str(self.status("problems")):
+            return False
+        assert {row["state"] for row in self.listed("tenants") if row["read_only"]} == {"suspended"}
+        self.manage("tenants", "import", "--yes")
+        return True
+
     def eventually(self, read, expected):
         """For what a server reads after its start, or gets from its peer."""
         wait_until(lambda: read() == expected, DEADLINE, lambda: f"got {read()!r}, expected {expected!r}", every=0.1)

@@ -1,9 +1,14 @@
 """Tenants with their keys, files and agents."""
 
+import json
+import tempfile
+from pathlib import Path
+
 import pytest
 
 from peer import agent as agents
 from peer.http1 import request
+from support.domain import succeeds
 from support.tokens import bearer, token
 
 KEYS = {name: f"the key of the tenant {name}, which is long enough" for name in ("acme", "beta")}
@@ -51,14 +56,23 @@ def served_by(node, headers=(), **options):
     return answer.body.decode() if answer.status == 200 else answer.status
 
 
+def import_tenants(node, tenants):
+    """Gives a server with a domain these tenants, {name: settings}, as if it had had them in files."""
+    with tempfile.TemporaryDirectory() as folder:
+        for name, settings in tenants.items():
+            Path(folder, f"{name}.yaml").write_text(json.dumps(settings))
+        succeeds("tenants", "import", "--yes", "--upstream.tenants-dir", folder, *node.control)
+
+
 class Folder:
     def __init__(self, path):
         self.path = path
         path.mkdir()
 
     def write(self, tenant, more="", name=None):
-        """Writes beside and renames, as most tools do."""
-        text = f'auth: {{hmac_secret_key: "{KEYS[tenant]}"}}\npublic: true\n{more}'
+        """Writes beside and renames, as most tools do. A name that has no key in KEYS gets one of its own."""
+        key = KEYS[tenant] if (name or tenant) in KEYS else f"{KEYS[tenant]} for {name}"
+        text = f'auth: {{hmac_secret_key: "{key}"}}\npublic: true\n{more}'
         fresh = self.path / f"{name or tenant}.yaml.new"
         fresh.write_text(text)
         fresh.rename(self.path / f"{name or tenant}.yaml")

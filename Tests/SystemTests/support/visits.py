@@ -15,6 +15,7 @@ from peer.http1 import Connection, request, wait_until
 from support.api import admin_port
 from support.domain import DEADLINE
 from support.events import call
+from support.tenants import import_tenants
 from support.tokens import SECRET, token
 
 STORE_BYTES = 56 << 20
@@ -66,18 +67,11 @@ def fill_store(state: Path, party: Callable[[int], tuple[str, str]], size: int =
     return count
 
 
-def write_tenants(folder: Path, tenants: Iterable[str]) -> list[object]:
-    """Tenants that sign their own tokens, with SECRET. Returns the server's flags."""
-    folder.mkdir()
+def serve_tenants(node: Any, program: Any, port: int, tenants: Iterable[str]) -> None:
+    """Adds tenants that sign their own tokens, with SECRET. Each has the endpoint web, which leads to the demo service at that port."""
     key = {"hmac_secret_key": SECRET}
     for tenant in tenants:
-        (folder / f"{tenant}.yaml").write_text(json.dumps({"auth": key, "proxy_auth": key}))
-    return ["--upstream.tenants-dir", folder]
-
-
-def serve_tenants(node: Any, program: Any, port: int, tenants: Iterable[str]) -> None:
-    """Gives each of those tenants the endpoint web, which leads to the demo service at that port."""
-    for tenant in tenants:
+        import_tenants(node, {tenant: {"auth": key, "proxy_auth": key}})
         node.agent(program, token(seconds=3_600), "http", "web", port, "--connect.tenant-id", tenant)
 
 

@@ -7,17 +7,9 @@ from support.tokens import bearer
 from ..owners import User, numbers
 from ..promise import Guard, promise
 from ..sessions import Person
-from ..site import Source
 from ..visits import Fate, Stream
 from .revocation import Revocation
 from .server_guards import ONLY_TENANTS, TokenRule
-
-
-def reach_to(one):
-    """Only a grant for every tenant covers a tenant from a file."""
-    if one.owner.tenant and one.site.source is Source.FILES:
-        return f"*/{one.endpoint}"
-    return one.qualified
 
 
 @promise
@@ -35,7 +27,7 @@ class ReachToTenant(Guard):
 
     def set_up(self, settings, listener):
         self.owner.make_private(settings, self.endpoint)
-        self.colleague.own(settings)["reach"] = ["*"] if self.is_in_force else [reach_to(self)]
+        self.colleague.own(settings)["reach"] = ["*"] if self.is_in_force else [self.qualified]
 
     @cached_property
     def invite(self):
@@ -58,7 +50,7 @@ class TokenOrUser(TokenRule):
         self.person = Person(self.site, self.visit, f"{self.colleague.name}@example.com")
 
     def set_up(self, settings, listener):
-        self.colleague.own(settings).update(reach=[reach_to(self)], email=self.person.email)
+        self.colleague.own(settings).update(reach=[self.qualified], email=self.person.email)
 
     def enforce(self, settings, listener):
         self.add_rule(settings, token="or_user")
@@ -92,7 +84,7 @@ class Colleague(Person):
     def __init__(self, one):
         self.name = f"colleague{next(numbers)}"
         super().__init__(one.site, one.visit, f"{self.name}@example.com")
-        self.site.api("PUT", f"users/{self.name}", {"reach": [reach_to(one)], "email": self.email})
+        self.site.api("PUT", f"users/{self.name}", {"reach": [one.qualified], "email": self.email})
         self.invite = self.site.api("POST", f"users/{self.name}/invites", {})["token"].split("~")[1]
 
 
