@@ -2,6 +2,7 @@
 # ruff: noqa: F811
 
 import json
+import time
 
 import pytest
 
@@ -252,6 +253,12 @@ def test_a_rollout_waits_at_its_first_node_until_the_import(joined, program, dem
     wait_until(lambda: visit(new, "acme") == 200, DEADLINE)
     succeeds("server", "apply", "--yes", "-", *new.control, stdin="upstream: {tenants: null}")
     wait_until(lambda: new.ask_admin("/ready").status == 200, DEADLINE)
-    succeeds("tenants", "new-keys", "plain", "--yes", *new.control)
     assert [visit(node, "acme") for node in cluster.nodes] == [200, 200]
-    assert "gets no visitors" not in str(old.status("problems"))
+
+    # The other node would close the tenant if it still had an outline of this node's file, with the earlier key.
+    succeeds("tenants", "new-keys", "acme", "--yes", *new.control)
+    credentials = old.agent_flags(succeeds("tenants", "token", "acme", *new.control).strip())
+    program("agent", "http", "web", demo[0], "--connect.tenant-id", "acme", *credentials).wait_log("^connected")
+    end = time.monotonic() + 2
+    while time.monotonic() < end:
+        assert visit(old, "acme") == 200

@@ -198,14 +198,15 @@ def test_tenants_through_changes(new_node, agent, endpoint, host, change):
     agent(node, "acme")
     mine = of("acme") + bearer(token(CLIENT_KEY, endpoints=[endpoint]))
     assert served_by(node, mine, host=host) == "acme"
-    configure(node, WITH_CLIENT_KEYS + '    - id: gamma\n      public: true\n      auth: {hmac_secret_key: "%s"}\n' % KEYS["beta"])
+    key = "the key of the tenant gamma, which is long enough"
+    configure(node, WITH_CLIENT_KEYS + '    - id: gamma\n      public: true\n      auth: {hmac_secret_key: "%s"}\n' % key)
     changed(node, change)
     for _ in range(4):
         assert served_by(node, mine, host=host) == "acme"
         refused(node.proxy, "missing authorization", of("acme"), host=host)
         assert served_by(node, of("gamma"), host=host) == 502
     wait_until(lambda: status(node, "upstream/endpoints") == {f"acme/{endpoint}": 1}, 10 * SLOW, "one tunnel, once it has moved")
-    agent(node, "gamma", key=KEYS["beta"])
+    agent(node, "gamma", key=key)
     wait_until(lambda: served_by(node, of("gamma"), host=host) == "gamma", 10 * SLOW, "the new tenant")
 
 

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 
 import pytest
 
@@ -68,6 +69,18 @@ def test_a_backup_restores(copy):
     copy.check_restored_events()
     copy.check_suspensions()
     copy.stop_servers()
+
+
+@pytest.mark.parametrize("name", ["0.12.0"])
+def test_a_backup_replaces_one_whose_tenants_were_imported(copy):
+    copy.restore()
+    assert copy.import_tenants()
+    settings = copy.folder / "server/state/node.yaml"
+    settings.write_text(re.sub(r".*tenants_dir.*\n", "", settings.read_text()))
+    shutil.rmtree(copy.folder / "server/state/restored-tenants")
+    copy.manage("server", "reload")
+    copy.check_listings()
+    copy.manage("server", "backup", "../backup")
 
 
 def test_every_finished_release_has_a_folder():
