@@ -33,8 +33,6 @@ public struct TokenClaims: Equatable, Sendable {
     public let limits: QuotaLimits
     /// `piko.hosts`, `piko.ports` and `piko.max_claims`.
     public let claimable: ClaimPermission
-    /// `piko.manage_fleet`
-    public let managesFleet: Bool
 
     /// Reads the JSON text.
     public init(_ bytes: Span<UInt8>) throws(AuthenticationError) {
@@ -51,7 +49,6 @@ public struct TokenClaims: Equatable, Sendable {
         endpoints = hasEmptyEndpoints ? nil : listed
         limits = try claims["piko"]?["limits"].map { value throws(AuthenticationError) in try QuotaLimits(claim: value) } ?? QuotaLimits()
         claimable = ClaimPermission(claim: claims["piko"])
-        managesFleet = claims["piko"]?["manage_fleet"] == .bool(true)
     }
 
     /// How many seconds the issuer's clock may be ahead. This applies to `nbf` and `iat`; `exp` is exact.

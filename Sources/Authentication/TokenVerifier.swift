@@ -40,8 +40,6 @@ public struct TokenPermission: Equatable, Sendable {
     public var quotas: [Quota] = []
     /// The hosts and ports that its agent may claim.
     public var claims = ClaimPermission()
-    /// Whether it may give orders to devices, at the admin port.
-    public var managesFleet = false
     /// Whether it is a user's, so that the user's record has set what it permits.
     public var isInvite = false
     /// What a user's client may reach besides `endpoints`.
@@ -79,7 +77,6 @@ public struct TokenVerifier: Sendable {
         var permission = TokenPermission(expiry: claims.expiry, endpoints: claims.endpoints ?? .any, tenant: policy.tenant)
         guard !permission.hasExpired(at: now) else { throw .expired }
         permission.identity = TokenIdentity(claims, key: key)
-        permission.managesFleet = claims.managesFleet
         permission.quotas = try quotas(claims, of: text, tenant: permission.tenant)
         if !claims.claimable.scope.isEmpty {
             permission.claims = claims.claimable

@@ -17,7 +17,6 @@ public struct NewToken: Equatable, Sendable {
     public var limits = QuotaLimits()
     public var claimable = ClaimScope()
     public var claimsMax: UInt32?
-    public var managesFleet = false
     /// The header's `kid`, and the thumbprint of the key that a grant is bound to (`cnf.jkt`).
     public var keyIdentifier = ""
     var keyThumbprint = ""
@@ -45,7 +44,6 @@ public struct NewToken: Equatable, Sendable {
         if let expiry { members.append(JSONMember("exp", .integer(Int64(clamping: expiry)))) }
         if !keyThumbprint.isEmpty { members.append(JSONMember("cnf", JSONValue(fields: ["jkt": .string(keyThumbprint)]))) }
         var own: [JSONMember] = []
-        if managesFleet { own.append(JSONMember("manage_fleet", .bool(true))) }
         if !endpoints.isEmpty { own.append(JSONMember("endpoints", .array(endpoints.map { .string($0) }))) }
         for (name, items) in [("hosts", claimable.hosts), ("ports", claimable.portTexts)] where !items.isEmpty {
             own.append(JSONMember(name, .array(items.map { .string($0) })))

@@ -77,8 +77,6 @@ enum CLIMain {
                 text = try ManualCommand.run(invocation)
             case .serverInfo:
                 text = try ControlCommand.list("info", invocation)
-            case .serverWorkers:
-                text = try ControlCommand.list("workers", invocation)
             case .serverReload:
                 text = try ControlCommand.run(
                     "reload", invocation, [JSONMember("new_workers", .bool(invocation.wantsNewWorkers))],

@@ -94,6 +94,20 @@ enum ControlCommand {
         return nil
     }
 
+    /// The usual socket of the server on this machine, if this user can connect to it. A server that is slow to answer still counts.
+    static func openSocket() -> String? {
+        let config = (try? target(of: Invocation(command: .manage, flags: []))) ?? ServerConfig()
+        return paths(config, ProgramEnvironment.variables).first { path in
+            do {
+                _ = try Questioner(within: .seconds(2)).call(line("info", []), at: path)
+                return true
+            } catch {
+                guard let code = (error as? SystemError)?.code else { return false }
+                return [ETIMEDOUT, ECONNRESET, EPIPE].contains(code)
+            }
+        }
+    }
+
     /// Where the server's socket may be, the likeliest place first.
     static func paths(_ config: ServerConfig, _ environment: [String: String]) -> [String] {
         var paths = config.server.controlSocket.isEmpty

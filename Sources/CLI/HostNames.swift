@@ -18,10 +18,6 @@ final class HostNames {
         self.init(try? APIClient(Invocation(command: .manage, flags: [FlagValue(name: "server.control-socket", value: socket)])))
     }
 
-    convenience init(_ config: FleetToolConfig) {
-        if config.controlSocket.isEmpty { self.init(config.status) } else { self.init(socket: config.controlSocket) }
-    }
-
     /// A member that died before it wrote its record has only an address.
     private static func host(of node: JSONValue) -> String {
         Diagnosis.plain(node.text(node["host"] == .string("") ? "proxy_addr" : "host"))

@@ -60,7 +60,8 @@ enum ManualPage {
             "HTTPS_PROXY, HTTP_PROXY, NO_PROXY", "",
             "The proxy that piko agent and piko connect use to reach the server. The server uses HTTPS_PROXY for CAs, logins and key sets.")
         page.item("PIKO_LOGIN", "", "Replaces the default login of piko login. piko users invite NAME --output env prints it.")
-        page.item("PIKO_TOKEN", "", "The token for piko server status, unless --server.token is set.")
+        page.item("PIKO_ADMIN_KEY", "", "The admin key that an operator's commands send to --server.url.")
+        page.item("PIKO_TOKEN", "", "The token that they send to the admin port if they have no admin key.")
         page.item("XDG_RUNTIME_DIR", "", "If set, the server's control socket is piko/server.sock in this folder.")
         page.section("FILES")
         page.item("/run/piko/server.sock", "", "The control socket of a server that runs as a system service.")

@@ -31,11 +31,9 @@ struct Questioner {
     }
 
     /// Requests a JSON document, over TLS if `secure` is set.
-    func get(
-        _ target: String, from server: ServerURL, secure: TLSContext?, fields: [String] = [], method: Method = .get
-    ) throws(CommandFailure) -> ClientResponse {
+    func get(_ target: String, from server: ServerURL, secure: TLSContext?, fields: [String] = []) throws(CommandFailure) -> ClientResponse {
         let fields = ["User-Agent: piko/\(BuildInfo.version)", "Accept: application/json"] + fields
-        return try send(ClientRequest(method, target, host: server.authority, fields: fields), to: server, secure: secure)
+        return try send(ClientRequest(.get, target, host: server.authority, fields: fields), to: server, secure: secure)
     }
 
     func send(_ request: ClientRequest, to server: ServerURL, secure: TLSContext?) throws(CommandFailure) -> ClientResponse {

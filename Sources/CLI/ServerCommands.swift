@@ -19,7 +19,6 @@ enum ServerCommands {
             serverCheck.listed(under: .setUp),
             serverDiagnose.listed(under: .setUp),
             serverInfo.listed(under: .rare),
-            serverWorkers.listed(under: .rare),
             serverReload.listed(under: .operate),
             serverUpgrade.listed(under: .operate),
             serverDrain.listed(under: .operate),
@@ -71,12 +70,6 @@ enum ServerCommands {
         details: "Asks a running server over its control socket for its version, ports and state. A pipe gets YAML.",
         command: .serverInfo, flags: [output] + controlFlags,
         examples: [ExampleSpec("piko server info", "Ask the server that uses the default control socket:")])
-
-    private static let serverWorkers = CommandSpec(
-        name: "workers", summary: "List the worker processes of a server on this machine.",
-        details: "Asks a running server over its control socket for its worker processes. A pipe gets YAML.",
-        command: .serverWorkers, flags: [output] + controlFlags,
-        examples: [ExampleSpec("piko server workers", "Ask the server that uses the default control socket:")])
 
     private static let serverReload = CommandSpec(
         name: "reload", summary: "Reload the configuration of a server on this machine.",

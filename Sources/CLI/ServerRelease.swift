@@ -7,7 +7,7 @@ internal import PikoText
 
 enum ServerRelease {
     /// Commands of the control socket that change nothing, or that are the way out.
-    static let commandsForAnyRelease: Set<String> = ["upgrade", "backup", "info", "workers", "report", SelfCheck.command]
+    static let commandsForAnyRelease: Set<String> = ["upgrade", "backup", "info", "report", SelfCheck.command]
 
     /// `version`: nil if the server states none.
     static func check(_ version: String?) throws(CommandFailure) {

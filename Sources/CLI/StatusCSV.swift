@@ -24,7 +24,6 @@ enum StatusCSV {
         case .serverStatusUpstreamTunnels: return answer["tunnels"]
         case .serverStatusClusterSummary: return answer["nodes"]
         case .serverStatusGossipNode: return answer["Entries"]
-        case .serverWorkers: return answer["workers"]
         case .serverStatusWorkers:
             let workers: [JSONValue]? = answer["workers"]?.array?.map { worker in
                 guard case .object(let members) = worker, let loop = answer["loops"]?.array?.first(where: { $0["worker"] == worker["id"] })

@@ -1,4 +1,5 @@
-// `piko server status …`: asks a server's admin port over HTTP and prints the answer, as YAML, JSON or a table.
+// `piko server status …`: asks a server for a report and prints it, as YAML, JSON or a table.
+internal import Glibc
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
@@ -12,18 +13,8 @@ internal import PikoWire
 enum StatusCommand {
     /// Asks what the command is about, and prints the answer as it is wanted.
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
-        let environment = ProgramEnvironment.variables
-        var config = try ConfigurationFile.load(StatusConfig.self, invocation, environment: environment)
-        if config.token.isEmpty, let token = environment["PIKO_TOKEN"] { config.token = token }
-        if config.token.isEmpty, invocation.flags.contains(where: { $0.name == "server.url" }) {
-            config.token = try APIClient.key(in: environment)
-        }
-        if config.controlSocket == nil {
-            config.url = LocalAdminPort.url(config, invocation)
-            config.controlSocket = LocalAdminPort.socketIfRefused(config, invocation)
-        } else if invocation.flags.contains(where: { $0.name == "server.url" }) {
-            throw CommandFailure("piko: --server.url can't be combined with --server.control-socket")
-        }
+        let given = try ConfigurationFile.load(StatusConfig.self, invocation, environment: ProgramEnvironment.variables)
+        var config = try ServerChoice.resolve(given, invocation)
         if !config.isOutputChosen, ProgramEnvironment.isTerminal(1) { config.output = .table }
         let path = try path(of: invocation)
         if config.watch > .zero { return try StatusWatch.run(invocation.command, path, config) }
@@ -33,7 +24,7 @@ enum StatusCommand {
             if !warnings.isEmpty { Output.complain(Listing.wrapped(warnings, columns: config.listingColumns)) }
             return screen(of: value, config, invocation.command)
         } catch {
-            throw CommandFailure("piko: \(config.controlSocket ?? config.url.settingText): \(error.message)")
+            throw CommandFailure("piko: \(config.controlSocket ?? config.url.settingText): \(error.message)\(config.adviceOnDefaultPort)")
         }
     }
 
@@ -129,32 +120,60 @@ enum StatusCommand {
         return CommandFailure("status 404: no such node \"\(node)\" in this cluster\(orOld); list them: piko server status cluster nodes")
     }
 
-    /// `posting`: the fields of a POST, which is sent in place of the GET.
-    static func get(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue {
-        guard let value = try find(path, config, posting: posting) else { throw notFound(path, config) }
+    static func get(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {
+        guard let value = try find(path, config) else { throw notFound(path, config) }
         return value
     }
 
+    private typealias Answer = (status: Int, body: [UInt8])
+
     /// The answer of the control socket, if the configuration has one, or else of the admin port.
-    private static func send(_ path: String, _ config: StatusConfig, posting: [String]) throws(CommandFailure) -> (status: Int, body: [UInt8]) {
-        if let socket = config.controlSocket {
-            let question = JSONValue(fields: ["path": .string(String(path.dropFirst("/status/".count))), "node": .string(config.forward)])
-            let line = try ControlCommand.ask("report", question.allMembers, at: socket, within: Questioner.timeMax)
-            let answer = try ControlCommand.result(of: line)
-            return (Int(answer.number("status")), Array(answer.text("text").utf8))
+    private static func send(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> Answer {
+        guard let socket = config.controlSocket else { return try askPort(path, config) }
+        let report = try askSocket(socket, for: path, at: config.forward)
+        // Without a cluster key, only the node's admin port reaches the other nodes.
+        if let url = adminPort(in: report) {
+            var port = config
+            port.url = url
+            port.token = ""
+            if let answer = try? askPort(path, port), ![401, 403].contains(answer.status) { return answer }
         }
+        return (Int(report.number("status")), Array(report.text("text").utf8))
+    }
+
+    private static func askSocket(_ socket: String, for path: String, at node: String) throws(CommandFailure) -> JSONValue {
+        let question = JSONValue(fields: ["path": .string(String(path.dropFirst("/status/".count))), "node": .string(node)])
+        func ask() throws(CommandFailure) -> [UInt8] {
+            try ControlCommand.ask("report", question.allMembers, at: socket, within: Questioner.timeMax)
+        }
+        let started = SystemClock.now
+        do throws(CommandFailure) {
+            return try ControlCommand.result(of: try ask())
+        } catch {
+            // An upgrade closes the socket's connections. The next one waits for the new program.
+            guard SystemClock.now - started < Questioner.timeMax else { throw error }
+            usleep(200_000)
+            return try ControlCommand.result(of: try ask())
+        }
+    }
+
+    private static func adminPort(in report: JSONValue) -> ServerURL? {
+        guard let address = report["admin_addr"]?.string, var url = try? ServerURL(settingText: "http://" + address) else { return nil }
+        if ["0.0.0.0", "::"].contains(url.host) { url.host = "localhost" }
+        return url
+    }
+
+    private static func askPort(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> Answer {
         let url = config.url
         let query = config.forward.isEmpty ? "" : "?forward=\(config.forward)"
         let fields = config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"]
-        let answer = try Questioner().get(
-            url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields + posting,
-            method: posting.isEmpty ? .get : .post)
+        let answer = try Questioner().get(url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields)
         return (answer.status, answer.body)
     }
 
     /// Nil if the answer is 404, unless `admin.host` says that only the admin port has the report.
-    static func find(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue? {
-        let answer = try send(path, config, posting: posting)
+    static func find(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue? {
+        let answer = try send(path, config)
         if answer.status == 404, !String(decoding: answer.body, as: UTF8.self).contains("use the admin port") { return nil }
         let value: JSONValue
         do throws(JSONError) {

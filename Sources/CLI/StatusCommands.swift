@@ -6,7 +6,7 @@ enum StatusCommands {
     static let serverStatus = CommandSpec(
         name: "status", summary: "Show the state of a server or its cluster.",
         details: """
-            Queries the admin port of a local or remote server and prints the result. Without a command, it shows a summary. \
+            Queries a local or remote server and prints the result. Without a command, it shows a summary. \
             Use --forward to query another node of its cluster.
             """,
         command: .serverStatus, flags: statusFlags,

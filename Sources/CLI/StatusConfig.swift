@@ -21,8 +21,10 @@ struct StatusConfig: Configuration {
     var tls = ClientTLS()
     /// Sent to a server that asks for tokens; empty: none.
     var token = ""
-    /// Asked in place of the URL, if a flag names it or that port refuses this command.
+    /// Asked in place of the URL.
     var controlSocket: String?
+    /// Whether the command names no server, and uses no control socket.
+    var isDefaultPort = false
     /// The node that answers; empty: the one that is asked.
     var forward = ""
     var output = OutputFormat.yaml
@@ -47,10 +49,10 @@ struct StatusConfig: Configuration {
         [
             Setting(
                 "server.url", \.url,
-                "The URL of the server's admin port. If the default is closed and no token is set, Piko finds the local server."),
+                "A node's admin port or admin.host. Without this flag and without a token, Piko prefers this machine's control socket."),
             Setting(
                 "server.token", \.token, check: StatusConfig.token,
-                "The token for the admin port, if it requires one. Defaults to $PIKO_TOKEN, or with --server.url to $PIKO_ADMIN_KEY."),
+                "The token for the admin port. Defaults to $PIKO_TOKEN. With --server.url, $PIKO_ADMIN_KEY comes first."),
             Setting(
                 "forward", \.forward, check: ClusterRule.nodeID,
                 "Forward the request to the node with this name."),
@@ -74,7 +76,7 @@ struct StatusConfig: Configuration {
             "Show only nodes with this status: active, draining, unreachable or left.")
     ]
 
-    /// What `piko server status` and `usage` take.
+    /// What `piko server status`, `usage` and `piko fleet` take.
     static let ofStatus: [Setting<StatusConfig>] =
         common + [
             Setting("server.control_socket", \.socketText, placeholder: "PATH", "Ask this control socket instead of the admin port.")

@@ -28,7 +28,6 @@ enum TokenCommand {
             requestRate: config.requestRateMax.value)
         token.claimable = ClaimScope(hosts: config.hosts, ports: config.ports)
         token.claimsMax = config.claimsMax.value
-        token.managesFleet = config.managesFleet
         return token.signed(with: key) + "\n"
     }
 

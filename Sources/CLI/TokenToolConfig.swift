@@ -21,7 +21,6 @@ struct TokenCreationConfig: Configuration {
     var hosts: [String] = []
     var ports: [String] = []
     var claimsMax = TenantLimit()
-    var managesFleet = false
 
     init() {}
 
@@ -52,7 +51,6 @@ struct TokenCreationConfig: Configuration {
             "How long the token is valid. 0 means that it never expires."),
         Setting("sub", \.subject, "The token's owner (sub claim). Tokens with the same owner share limits and can be revoked together."),
         Setting("jti", \.id, "A unique ID (jti claim), so that you can revoke this token alone."),
-        Setting("manage_fleet", \.managesFleet, "Permit piko fleet apply, diagnose and forget. Sign the token with the admin port's key."),
         Setting("issuer", \.issuer, "The iss claim, if the server requires one."),
         Setting("audience", \.audience, "The aud claim, if the server requires one."),
         Setting("max_tunnels", \.tunnelsMax, "The maximum number of tunnels per node for agents with this token. No limit by default."),

@@ -13,16 +13,16 @@ public struct APICall: Equatable, Sendable {
         case visitor
         /// Has an admin token, or uses an open port's address.
         case reader
-        /// Has an admin key. Only the supervisor grants this level and the next.
+        /// Has an admin key. Only the supervisor grants this level and those above it.
         case admin
+        /// Has an admin key that was made with `--deploy`.
+        case deployer
         case controlSocket
 
         public static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
     }
 
     public static let root = "/api/v1/"
-    /// Tells admin keys from tokens, and lets scanners find leaked ones.
-    public static let keyPrefix = "piko_admin_"
     /// A whole call fits into one tagged field, and into one line of the control socket.
     public static let bodyBytesMax = 49_152
     private static let headBytesMax = 8_192

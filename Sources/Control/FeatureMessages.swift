@@ -10,8 +10,6 @@ public enum FeatureRequest: Equatable, Sendable {
     case login(LoginQuestion)
     case portLoan(PortLoan)
     case inventory([InventoryUpdate])
-    /// An order from the admin port, or nil if its action is unknown. A report with the same number answers it.
-    case fleetOrder(request: UInt64, FleetOrder?)
     /// Spends a device's proof, whose nonce was made at `time`. `proofSpent` answers it.
     case spendProof(request: UInt64, digest: UInt64, time: Instant)
     /// A report with the same number answers it.

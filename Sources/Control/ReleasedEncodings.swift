@@ -84,9 +84,6 @@ extension FeatureRequest {
             guard let request = APICall.request(fields) else { return nil }
             self = request
         case .reportRequest(0, fleetPath): self = .inventory(fields.lines(.inventory).compactMap(InventoryUpdate.init))
-        case .reportRequest(let request, fleetPath):
-            guard let order = fields.bytes(.orders) else { return nil }
-            self = .fleetOrder(request: request, JSONValue(document: order).flatMap(FleetOrder.init(json:)))
         case .reportRequest(let request, let path) where request & proofBit != 0 && path.hasPrefix(proofPrefix):
             let parts = String(path.dropFirst(proofPrefix.count)).parts(between: "/")
             guard parts.count == 2, let digest = UInt64(parts[0]), let time = UInt64(parts[1]) else { return nil }
@@ -107,11 +104,6 @@ extension FeatureRequest {
             ControlFields.pages(.inventory, lines: updates.map(\.text)).map {
                 ControlPacket(.reportRequest(request: 0, path: fleetPath), $0)
             }
-        case .fleetOrder(let request, let order):
-            [
-                ControlPacket(
-                    .reportRequest(request: request, path: fleetPath), ControlFields(.orders, line: order?.json.documentText ?? "{}"))
-            ]
         case .spendProof(let request, let digest, let time):
             [ControlPacket(.reportRequest(request: request | proofBit, path: "\(proofPrefix)\(digest)/\(time.nanoseconds)"))]
         }

@@ -66,11 +66,24 @@ package struct ServerOutline: Document {
     }
 }
 
+package struct AdminKeyRequest: RequestDocument {
+    package var lifetime = Lifetime()
+    package var mayDeploy: Bool?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        lifetime.map(&fields)
+        fields.optional("deploy", &mayDeploy, "Whether the key may also give orders to devices.")
+    }
+}
+
 package struct AdminKeyDocument: Document {
     package var name = ""
     package var id = ""
     package var created: DateTime?
     package var createdBy: String?
+    package var mayDeploy = false
     package var expires: DateTime?
 
     package init() {}
@@ -81,6 +94,7 @@ package struct AdminKeyDocument: Document {
         fields.map("created", &created)
         fields.optional("created_by", &createdBy, "The account that ran the command, if it named one.")
         fields.map("expires", &expires)
+        fields.map("deploy", &mayDeploy)
     }
 }
 

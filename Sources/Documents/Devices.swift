@@ -142,52 +142,27 @@ package struct DeviceDocument: Document {
     }
 }
 
-/// What `piko fleet` asks through the control socket: a page of an inventory, an order, or the list of nodes.
-package struct FleetRequest: RequestDocument {
+/// An order for the devices that are connected to one node.
+package struct DeviceOrder: RequestDocument {
     package var node: String?
-    package var page: String?
     /// A `FleetOrder`.
     package var order: JSONValue?
-    package var listsNodes: Bool?
 
     package init() {}
 
-    package init(node: String? = nil, page: String? = nil, order: JSONValue? = nil, listsNodes: Bool? = nil) {
-        self.node = node
-        self.page = page
-        self.order = order
-        self.listsNodes = listsNodes
-    }
-
     package mutating func map(_ fields: inout Fields) {
-        fields.optional("node", &node)
-        fields.optional("page", &page)
-        fields.optional("order", &order)
-        fields.optional("list_nodes", &listsNodes)
+        fields.optional("node", &node, "The node that has the devices. By default, the one that gets this request.")
+        fields.optional("order", &order, "An object with action, id and devices, as piko fleet makes it.")
+        fields.require(order != nil, field: "order", "is missing")
     }
 }
 
-package struct FleetAnswer: Document {
-    package var body = ""
-
-    package init() {}
-
-    package init(body: [UInt8]) { self.body = String(decoding: body, as: UTF8.self) }
-
-    package mutating func map(_ fields: inout Fields) {
-        fields.map("body", &body, "JSON as text, so that the supervisor need not parse a long list.")
-    }
-}
-
-/// Empty if the control socket speaks for its own node only.
-package struct FleetNodes: Document {
-    package var live: [String]?
-    package var unreachable: [String]?
+package struct DeviceOrderAnswer: Document {
+    package var reached: [String] = []
 
     package init() {}
 
     package mutating func map(_ fields: inout Fields) {
-        fields.optional("live", &live)
-        fields.optional("unreachable", &unreachable)
+        fields.map("reached", &reached, "The devices that were sent the order. Each reports its result later.")
     }
 }

@@ -30,7 +30,7 @@ public struct FleetOrder: Equatable, Sendable {
     public var action: Action
     /// A device reports its result under this ID, and ignores an order without one.
     public var id: String?
-    /// The first node sets it from the admin's token.
+    /// The first node sets it from the admin's key.
     public var author: String?
     /// Each is TENANT/NAME or NAME. Empty on the way to a device, which must not learn of the others.
     public var devices: [String] = []

@@ -19,7 +19,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
 
 @Suite struct CommandLineTests {
     static let rows: [(String, String)] = [
-        ("server", "serverRun"), ("server check", "serverCheck"), ("server info", "serverInfo"), ("server workers", "serverWorkers"),
+        ("server", "serverRun"), ("server check", "serverCheck"), ("server info", "serverInfo"),
         ("server reload", "serverReload"), ("server upgrade --binary /x/piko", "serverUpgrade binary=/x/piko"),
         ("http 3000", "agentHTTP 3000"), ("http dist", "agentHTTP dist"), ("agent http ./dist", "agentHTTP ./dist"), ("tls 1", "agentTCP 1"),
         ("login p.test --profile w", "login p.test profile=w"), ("logout", "logout"), ("server setup --domain p", "serverSetup domain=p"),

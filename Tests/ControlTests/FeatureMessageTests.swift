@@ -7,14 +7,6 @@ import PikoJSON
 import Testing
 
 @Suite struct FeatureMessageTests {
-    private static var order: FleetOrder {
-        var order = FleetOrder(.apply(file: "a\nb", digest: "d", trialSeconds: 9))
-        (order.id, order.devices, order.author) = ("7", ["acme/pump"], "ada")
-        return order
-    }
-
-    private static let orderText =
-        #"{"action":"apply","config":"d","file":"a\nb","trial":9,"id":"7","devices":["acme/pump"],"author":"ada"}"#
     private static let inventoryText = "{\"reset\":true}\n{\"tunnel\":1,\"endpoint\":\"e\",\"facts\":{}}\n{\"gone\":2}\n"
     private static let proofNumber: UInt64 = 0x4000_0000_0000_0005
 
@@ -23,11 +15,6 @@ import Testing
             .inventory([.reset, .open(tunnel: 1, endpoint: "e", facts: .object([])), .closed(tunnel: 2)]),
             ControlPacket(.reportRequest(request: 0, path: "devices"), ControlFields(.inventory, line: inventoryText))
         ),
-        (
-            .fleetOrder(request: 3, order),
-            ControlPacket(.reportRequest(request: 3, path: "devices"), ControlFields(.orders, line: orderText))
-        ),
-        (.fleetOrder(request: 3, nil), ControlPacket(.reportRequest(request: 3, path: "devices"), ControlFields(.orders, line: "{}"))),
         (
             .spendProof(request: 5, digest: 6, time: Instant(nanoseconds: 7)),
             ControlPacket(.reportRequest(request: proofNumber, path: "devices/proof/6/7"))

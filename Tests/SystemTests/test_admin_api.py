@@ -59,6 +59,8 @@ def operations(api):
             body = {"jti": "x", "tenant": "*"}
         if method in ("POST", "PUT") and path.startswith("rules"):
             body = {"require_token": True} | ({"match": "mine"} if method == "POST" else {})
+        if path == "orders":
+            body = {"order": {"action": "diagnose"}}
         query = "?url=https://mine.localhost/" if path == "explain" else ""
         yield method, path.format(name="mine") + query, body
 
@@ -106,7 +108,7 @@ def test_who_may_do_what_on_every_route(request, port):
             assert b'"settings"' not in answer.body
     assert stored(admin) == before
     for method, path, body in routes:
-        assert admin.send(method, path, body).status in ((403,) if path.startswith("admin-keys") else success(path)), (method, path)
+        assert admin.send(method, path, body).status in ((403,) if path.startswith(("admin-keys", "orders")) else success(path)), (method, path)
     for method, path, body in routes:
         answer = node.ask(command="api", method=method, target=f"/api/v1/{path}", body=body or {})
         assert answer["status"] in success(path), (method, path, answer)

@@ -8,8 +8,8 @@ import pytest
 import namespaces
 from peer.http1 import wait_until
 from programs import BIN, ENVIRONMENT
-from support.domain import DEADLINE, certificate
-from support.tokens import SECRET
+from support.domain import DEADLINE, certificate, succeeds
+from support.tokens import SECRET, token
 
 AUTH = ["--admin.auth.hmac-secret-key", SECRET]
 KEY = ["--cluster.gossip.secret-keys", SECRET]
@@ -29,9 +29,9 @@ class Machine:
             socket.symlink_to(node.control_socket)
         return node
 
-    def run(self, *words):
+    def run(self, *words, **variables):
         command = self.host.command(BIN / "piko", "server", *words, "--output", "json")
-        environment = ENVIRONMENT | {"XDG_RUNTIME_DIR": str(self.folder)}
+        environment = ENVIRONMENT | {"XDG_RUNTIME_DIR": str(self.folder)} | variables
         return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=DEADLINE)
 
     def read(self, *words):
@@ -76,9 +76,35 @@ def test_other_guards(machine, guard):
     assert machine.read("status", "node")["node_id"] == "a"
 
 
-def test_the_local_server_does_not_answer_for_another_one(machine):
-    """The default port may be an SSH tunnel."""
+def test_without_a_cluster_key_an_open_port_forwards(machine):
+    machine.start_pair()
+    assert machine.read("status", "node", "--forward", "b")["node_id"] == "b"
+    assert machine.read("status")["nodes"]["active"] == 2
+    assert "no such node" in machine.run("status", "node", "--forward", "c").stderr
+
+
+def test_the_control_socket_comes_before_the_default_port(machine):
     machine.start("a", *AUTH)
-    assert machine.read("status", "node")["node_id"] == "a"
     machine.start("other", *AUTH, port=8002)
-    assert "status 401" in machine.run("status", "node").stderr
+    assert machine.read("status", "node")["node_id"] == "a"
+    assert json.loads(machine.run("status", "node", PIKO_TOKEN=token()).stdout)["node_id"] == "other"
+
+
+def test_a_user_without_the_socket_reads_the_default_port_and_sends_no_key(machine):
+    (machine.folder / "state").mkdir(0o700)
+    node = machine.start("a", "--server.state-dir", machine.folder / "state", port=8002)
+    key = succeeds("server", "admin-key", "test", "--server.control-socket", node.control_socket).strip()
+    (machine.folder / "piko/server.sock").unlink()
+
+    def run(*words):
+        # An empty /run hides the socket of any server on the real machine.
+        hidden = ["unshare", "--mount", "sh", "-ec", 'mount -nt tmpfs none /run; exec "$@"', "sh", BIN / "piko", *words]
+        environment = ENVIRONMENT | {"XDG_RUNTIME_DIR": str(machine.folder), "PIKO_ADMIN_KEY": key}
+        return subprocess.run(machine.host.command(*hidden), env=environment, capture_output=True, text=True, timeout=DEADLINE)
+
+    for words in ("server", "status"), ("users", "list"), ("fleet", "list"):
+        assert run(*words).returncode == 0, words
+    change = ("rules", "add", "wiki", "--allow-ip", "192.0.2.0/24")
+    refused = run(*change)
+    assert refused.returncode == 1 and "needs an admin key" in refused.stderr and "add --server.url" in refused.stderr
+    assert run(*change, "--server.url", "http://localhost:8002").returncode == 0

@@ -61,7 +61,7 @@ def all_routes(cluster):
     def source(name):
         return next((ROOT / "Sources").rglob(f"{name}.swift")).read_text()
 
-    others = re.findall(r'"(/\w{3}[\w/]*)"', source("AdminTarget") + source("OrderRequest"))
+    others = re.findall(r'"(/\w{3}[\w/]*)"', source("AdminTarget"))
     for line in re.findall(r"^    case (.*)", source("StatusRoute"), re.M):
         for name in re.findall(r'"(.*)"', line) or line.split(", "):
             others += [folder + re.sub("/$", "/ada", name) for folder in ("/", "/status/")]
@@ -102,6 +102,8 @@ def test_a_key_opens_what_the_page_and_the_api_need(cluster):
     scripts = "".join(file.read_text() for file in (ROOT / "Sources/CAssets/page").glob("*.js"))
     reports = {re.sub("/$", "/ada", path) for path in re.findall(r"\bask(?:IfKnown)?\([\"`]([\w/]+)", scripts)}
     assert "cluster/nodes" in reports
+    # These are for `piko fleet`.
+    reports |= {"devices", "devices/0"}
     for node, other in (cluster.nodes, cluster.nodes[::-1]):
         with node.connect(HOST) as client:
 
@@ -135,7 +137,7 @@ def test_the_link_leads_to_a_page_that_nobody_can_frame(cluster):
 def test_commands_take_the_key_or_name_the_admin_port(cluster):
     flags = ["--server.url", f"https://{HOST}:{cluster.port}", "--server.tls.root-cas", cluster.ca.file]
     environment = {"PIKO_ADMIN_KEY": cluster.key}
-    for command in ("users list", "server status", "server status endpoints"):
+    for command in ("users list", "fleet list", "server status", "server status endpoints"):
         succeeds(*command.split(), *flags, environment=environment)
     done = piko("server", "usage", *flags, environment=environment)
     assert done.returncode == 1 and "use the admin port" in done.stderr

@@ -100,7 +100,7 @@ def test_watch_shows_its_rates(new_site):
 def test_commands_share_their_flags(new_site):
     control = new_site().control
     assert json.loads(succeeds("server", "info", "--json", *control))["state"] == "serving"
-    assert succeeds("server", "workers", "-o", "csv", *control).startswith("pid,id,")
+    assert succeeds("server", "status", "workers", "-o", "csv", *control).startswith("pid,id,")
     assert json.loads(succeeds("server", "status", "-ojson", *control))["nodes"] == {"active": 1}
     assert "can't be combined" in piko("server", "status", "--server.url", f"http://127.0.0.1:{free_port()}", *control).stderr
     assert "/ui/#key=" in succeeds("server", "ui", *control)
@@ -120,12 +120,12 @@ def test_apply_names_what_it_removes(joined):
 
 
 # These count the very requests that ask for them, or measure time.
-RESTLESS = ("server info", "server workers", "server status node", "server status workers", "server status cluster summary", "server diagnose")
+RESTLESS = ("server info", "server status node", "server status workers", "server status cluster summary", "server diagnose")
 
 
 def formats(line):
     """The formats that scripts read."""
-    if line in ("server info", "server workers"):
+    if line == "server info":
         return []
     if line in ("server certificates", "server diagnose", "agent diagnose", "status"):
         return ["table", "json"]

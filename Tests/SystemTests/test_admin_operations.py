@@ -9,7 +9,7 @@ import socket
 import pytest
 
 from peer.http1 import wait_until
-from support.api import Api, admin_of
+from support.api import Api, admin_of, new_key
 from support.domain import DEADLINE, piko, succeeds
 from support.ports import free_port
 from support.terminal import Terminal
@@ -299,7 +299,8 @@ def test_no_change_ignores_a_condition(nodes, api):
     api("PUT", "tenants/stale", {})
     paths = api("GET", "openapi.json")["paths"]
     changes = [(method.upper(), path[1:].format(name="stale")) for path in paths for method in paths[path] if method != "get"]
-    statuses, lines = audited(nodes[0], lambda: {api.send(*change, headers=[("If-Match", '"0"')]).status for change in changes})
+    deployer = Api(api.address, new_key(nodes[0].control[1], "deployer", "--deploy"))
+    statuses, lines = audited(nodes[0], lambda: {deployer.send(*change, headers=[("If-Match", '"0"')]).status for change in changes})
     assert (statuses, lines) == ({412}, [])
 
 

@@ -61,18 +61,19 @@ def test_commands_cover_both_nodes(cluster, device):
 
 def test_the_first_node_checks_the_rights(cluster, device, tmp_path):
     first, second = cluster.nodes
-    assert "--manage-fleet" in piko("fleet", "diagnose", device, *url(first)).stderr
+    assert "--deploy" in piko("fleet", "diagnose", device, *url(first)).stderr
     key = tmp_path / "admin.key"
     key.write_text(succeeds("token", "key"))
-    reader, manager = (succeeds("token", "create", "--key-file", key, *more).strip() for more in ((), ("--manage-fleet", "--sub", "ada")))
+    reader = succeeds("token", "create", "--key-file", key).strip()
+    manager = succeeds("server", "admin-key", "ada", "--deploy", *first.control).strip()
     assert first.apply({"admin": {"auth": {"hmac_secret_key_file": str(key)}}}).returncode == 0
     try:
         target = f"/status/node?forward={second.id}"
         assert first.ask_admin(target).status == 401
         assert request(first.admin, target=target, host="admin", headers=[("Authorization", f"Bearer {reader}")]).status == 200
-        assert "--manage-fleet" in piko("fleet", "diagnose", device, *url(first), "--server.token", reader).stderr
+        assert "--deploy" in piko("fleet", "diagnose", device, *url(first), "--server.token", reader).stderr
         piko("fleet", "diagnose", device, *url(first), "--server.token", manager)
-        wait_until(lambda: any(line["author"].startswith("ada") for line in second.server.logged("fleet order")), DEADLINE)
+        wait_until(lambda: any(line["author"].startswith("key ada") for line in second.server.logged("fleet order")), DEADLINE)
     finally:
         assert first.apply({"admin": {"auth": None}}).returncode == 0
 

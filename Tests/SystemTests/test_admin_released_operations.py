@@ -62,6 +62,8 @@ COMMANDS = [
     {"command": "api", "method": "GET", "target": "/api/v1/admin-keys?search=a"},
     {"command": "api", "method": "DELETE", "target": "/api/v1/admin-keys/a"},
 ]
+# The previous release's own commands used these, and nothing else did.
+REMOVED = [["POST", "/fleet/orders", None], {"command": "devices"}]
 # What they list depends on the moment.
 PASSING = {"connections", "samples", "problems", "Entries"}
 
@@ -116,15 +118,15 @@ def test_recorded_answers_and_rights(tmp_path, program, service):
     if os.environ.get("PIKO_RECORD"):
         RECORDED.write_text("".join(json.dumps(one) + "\n" for one in found))
     recorded = map(json.loads, RECORDED.read_text().splitlines())
-    assert [(old, new) for old, new in zip(recorded, found, strict=True) if not holds(old, new)] == []
+    assert [(old, new) for old, new in zip(recorded, found, strict=True) if old[0] not in REMOVED and not holds(old, new)] == []
 
 
 LOCAL = """users invite bob --reach ada; users change bob --note n; users list; users show bob; users suspend bob; users resume bob
     users revoke bob; tenants put acme --domain acme.test; tenants put acme --note n; tenants token acme --sub a; tenants list
     tenants revoke acme --sub a; tenants usage acme; tenants remove acme; server admin-key a; server admin-key --revoke a; server ui
-    server info; server workers; server reload; server drain --off; server disconnect --sub nobody; server certificates; fleet list
+    server info; server reload; server drain --off; server disconnect --sub nobody; server certificates
     server release --host ada.test"""
-REMOTE = "server status; server status endpoints; server status problems; server status failures; server usage; fleet show ada@127.0.0.1"
+REMOTE = "server status; server status endpoints; server status problems; server status failures; server usage; fleet list; fleet show ada@127.0.0.1"
 
 
 @pytest.mark.soak

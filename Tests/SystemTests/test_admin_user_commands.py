@@ -126,7 +126,7 @@ def test_a_terminal_gets_tables_and_a_pipe_gets_yaml(node):
         (["status", *server], "Nodes +1 active", "nodes:\n  active: 1"),
         (["status", "cluster", "nodes", *server], "ID +STATUS", "- id:"),
         (["status", "cluster", "nodes", "--output", "yaml", *server], "- id:", "- id:"),
-        (["workers", "--server.control-socket", node.control_socket], "PID +ID", "workers:"),
+        (["info", "--server.control-socket", node.control_socket], "PID +ID", "version:"),
     ]:
         terminal = Terminal("server", *words)
         terminal.wait(shown)

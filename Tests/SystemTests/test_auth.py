@@ -579,7 +579,7 @@ def test_row_39_secrets_show_nowhere(new_node, peers, endpoint, host, tmp_path):
     agent = peers.call(agents.Agent.connect(node.upstream, endpoint, agents.Recorder(), headers=bearer(mine)))
     request(node.proxy, headers=bearer(mine), host=host)
     request(node.proxy, headers=bearer(mine[:-3]), host=host)
-    shown = [node.log, node.output, *(command_of(pid) for pid in node.processes()), *(command(node, word)[1] for word in ("info", "workers", "reload"))]
+    shown = [node.log, node.output, *(command_of(pid) for pid in node.processes()), *(command(node, word)[1] for word in ("info", "reload"))]
     for target in ("/metrics", "/status/cluster/nodes", "/status/cluster/nodes/local"):
         shown.append(request(node.admin, target=target, headers=bearer(mine), host="a").body.decode())
     peers.call(agent.close())

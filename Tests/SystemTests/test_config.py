@@ -176,7 +176,7 @@ def test_server_info_and_workers(new_node):
     info = yaml.safe_load(found.stdout)
     assert info["pid"] == node.pid and info["ready"] is True and len(info["workers"]) == 2
     assert f"{node.proxy[0]}:{node.proxy[1]}" in [listener["address"] for listener in info["listeners"]]
-    found = run("server", "workers", "--server.control-socket", node.control_socket)
+    found = run("server", "status", "workers", "--server.control-socket", node.control_socket)
     assert found.returncode == 0 and {worker["pid"] for worker in yaml.safe_load(found.stdout)["workers"]} == set(node.workers())
 
 
@@ -185,5 +185,5 @@ def test_server_info_without_a_server(tmp_path):
     assert found.returncode == 1 and not found.stdout
     assert "none.sock: connect: No such file or directory" in found.stderr and "--server.control-socket" in found.stderr
     (tmp_path / "file.yaml").write_text(f"server:\n  control_socket: {tmp_path}/other.sock\n")
-    found = run("server", "workers", "--config.path", tmp_path / "file.yaml")
+    found = run("server", "info", "--config.path", tmp_path / "file.yaml")
     assert found.returncode == 1 and "other.sock" in found.stderr, "the file says where the socket is"

@@ -648,7 +648,7 @@ def test_an_agent_leaves_while_workers_are_replaced(new_node, peers, endpoint):
     agent = peers.call(agents.Agent.connect(node.upstream, endpoint, agents.Recorder(), transport="direct", waiting=12))
     assert len(agent.pool.writers) == 12
     worker = json.loads(request(node.admin, target="/status/upstream/tunnels", host="admin").body)["tunnels"][0]["worker"]
-    pid = int(re.search(rf"pid: (\d+)\n +id: {worker}\n", command(node, "workers")[1])[1])
+    pid = int(re.search(rf"pid: (\d+)\n +id: {worker}\n", command(node, "info")[1])[1])
     agent.pool.end()
     os.kill(pid, signal.SIGSTOP)
     try:
@@ -656,7 +656,7 @@ def test_an_agent_leaves_while_workers_are_replaced(new_node, peers, endpoint):
         node.send_signal(signal.SIGHUP)
         node.wait_log("reloaded")
         # What the other worker had waits at the new ones now, or is on its way.
-        wait_until(lambda: " generation: 2" in command(node, "workers")[1], 10 * SLOW, "the new workers")
+        wait_until(lambda: " generation: 2" in command(node, "info")[1], 10 * SLOW, "the new workers")
     finally:
         os.kill(pid, signal.SIGCONT)
     wait_until(lambda: not agent.pool.writers, 2.5 * SLOW, lambda: f"the end of all data connections; {len(agent.pool.writers)} are left")

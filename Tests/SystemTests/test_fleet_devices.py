@@ -11,7 +11,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -26,7 +25,7 @@ from peer.http1 import request, wait_until
 from peer.secure import connect_flags
 from programs import LIBC, SLOW, metric
 from support.confinement import CLONE_NEWNS, MS_PRIVATE, MS_REC
-from support.device_tokens import base64url, request_token
+from support.device_tokens import request_token
 from support.fleets import fleet, output, piko, web  # noqa: F401
 from support.ports import free_port
 from support.reload import changed, wait_for_generations
@@ -227,7 +226,7 @@ def test_a_rollout_goes_in_steps_and_a_broken_one_is_taken_back(fleet, web, serv
 
     assert results(good, "--steps", "1") == (0, ["applied", "not started", "not started"])
     assert results(good, "--steps", "1,100%") == (0, ["applied", "applied", "unchanged"])
-    assert fleet.nodes[1].wait_log("fleet order")["author"].startswith("ada from ")
+    assert fleet.nodes[1].wait_log("fleet order")["author"].startswith("key ada (")
     sick = service(agents.Recorder(lambda request: http1.response(status=500))).port
     broken = [{"endpoint_id": "{device}-app", "addr": f"127.0.0.1:{sick}", "health": {"path": "/"}}]
     assert results(broken, "--steps", "1,100%", "--trial", "1s") == (1, ["failed", "not started", "not started"])
@@ -274,11 +273,9 @@ def test_the_device_decides_what_the_server_may_do(fleet, web, service):
     assert fleet.fetch(agent.device) == b"hello"
     assert fleet.apply([], "--device", closed.device)[1][closed.device]["result"] == "not allowed"
     assert "does not include diagnose" in fleet.command("diagnose", agent.device).stdout
-    forged = [("x-piko-order", base64url(b'{"action":"forget"}')), ("x-piko-order-proof", f"{int(time.time())}.{base64url(bytes(32))}")]
-    assert request(fleet.nodes[0].admin, "POST", target="/fleet/orders", host="admin", headers=forged).status == 403
     reader = output("token", "create", "--key-file", fleet.folder / "admin.key").strip()
     assert fleet.command("list", token=reader).returncode == 0
-    assert "--manage-fleet" in fleet.command("diagnose", agent.device, token=reader).stderr
+    assert "--deploy" in fleet.command("diagnose", agent.device, token=reader).stderr
 
 
 def test_diagnose_checks_the_services_of_a_device(fleet):

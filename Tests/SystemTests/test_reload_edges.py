@@ -157,7 +157,7 @@ def test_programs_in_different_folders(new_node, tunnel, host, tmp_path):
                 changed(node, kind)
             wait_for_generations(node, 1)
             assert os.readlink(f"/proc/{node.pid}/exe") == str(files["piko-supervisor"])
-            assert {os.readlink(f"/proc/{worker['pid']}/exe") for worker in asked(node, "workers")["workers"]} == {str(files["piko-worker"])}
+            assert {os.readlink(f"/proc/{worker['pid']}/exe") for worker in asked(node, "info")["workers"]} == {str(files["piko-worker"])}
             assert kept.request(host=host).status == 200
 
 
@@ -257,7 +257,7 @@ def test_slow_readers_of_a_last_response(new_node, tunnel, host):
     # Whoever else is still being served would keep the worker, too.
     for size in set(clients) - set(found):
         clients.pop(size).reset()
-    worker = asked(node, "workers")["workers"][0]["generation"]
+    worker = asked(node, "info")["workers"][0]["generation"]
     changed(node, "new workers")
     changed(node, "new workers")
     assert worker in generations(node)
@@ -303,7 +303,7 @@ def test_uploads_after_the_end_of_the_service(new_node, tunnel, endpoint, host, 
             client.send(f"GET /_piko/v1/tcp/{endpoint} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: piko-raw/1\r\n\r\n")
         assert client.read_response().status == 101
         assert client.read_to_end() == b""
-    worker = asked(node, "workers")["workers"][0]["generation"]
+    worker = asked(node, "info")["workers"][0]["generation"]
     changed(node, "new workers")
     for size, client in clients.items():
         client.send(b"%8d" % size + b"y" * (size - 8))
@@ -364,10 +364,10 @@ def test_a_deadline_outlives_an_upgrade(new_node, tunnel, endpoint):
     client.send(f"GET /_piko/v1/tcp/{endpoint} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: piko-raw/1\r\n\r\nhello")
     assert client.read_response().status == 101
     assert client.read_exactly(5) == b"hello"
-    worker = asked(node, "workers")["workers"][0]["generation"]
+    worker = asked(node, "info")["workers"][0]["generation"]
 
     def states():
-        return [one["state"] for one in asked(node, "workers")["workers"] if one["generation"] == worker]
+        return [one["state"] for one in asked(node, "info")["workers"] if one["generation"] == worker]
     changed(node, "new workers")
     wait_until(lambda: states() == ["draining"], 20 * SLOW, states)
     # For the next program alone there is no limit.

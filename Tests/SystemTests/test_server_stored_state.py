@@ -272,7 +272,7 @@ def test_forgetting_says_that_it_is_not_saved(fleet, web, way):
     else:
         done = piko("fleet", "forget", agent.device, "--server.control-socket", node.control_socket)
     obstacle.rmdir()
-    assert done.returncode == 1 and "a restart could undo it" in done.stderr, done.stderr
+    assert done.returncode == 1 and "may still list it" in done.stderr, done.stderr
 
 
 def test_a_device_keeps_an_identity_that_comes_late(fleet, web):

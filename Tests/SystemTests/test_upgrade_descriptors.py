@@ -55,7 +55,7 @@ def test_an_upgrade_does_not_end_a_full_node(new_node: Any, tunnel: Any, host: s
 
 def passed(node: Any) -> int:
     """The connections that the supervisor has given to its only worker."""
-    return int(re.findall(r"connections: (\d+)", command(node, "workers")[1])[0])
+    return int(re.findall(r"connections: (\d+)", command(node, "info")[1])[0])
 
 
 def bytes_in_transit(address: tuple[str, int]) -> int:

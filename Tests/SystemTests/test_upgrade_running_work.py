@@ -22,7 +22,6 @@ from peer import http1, yamux
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
 from support.acme import DOMAIN, issued, setup  # noqa: F401
-from support.acme_ca import encode
 from support.fleets import Fleet
 from support.forward import TcpTunnel
 from support.login_site import APP, provider  # noqa: F401
@@ -222,18 +221,19 @@ def test_orders_and_reports_survive_an_upgrade(tmp_path: Path, clusters: Any, pr
     (node,) = fleet.start(workers=2)
     device = fleet.device("a", service().port, "--control.allow", "diagnose")
     fleet.wait_reported(1)
-    order = encode(json.dumps({"action": "diagnose", "id": "1", "devices": [device.device]}).encode())
+    order = json.dumps({"order": {"action": "diagnose", "id": "1", "devices": [device.device]}}).encode()
+    key = fleet.deploy_key()
     done = threading.Event()
 
     def ask(method: str, target: str, member: str) -> set[tuple[int, bool]]:
         found = set()
         with Connection(node.admin, timeout=30 * SLOW) as client:
             while not done.wait(0.002):
-                answer = client.request(method, target, [*bearer(fleet.admin), ("x-piko-order", order)], host="admin")
+                answer = client.request(method, target, bearer(key), body=order if method == "POST" else b"", host="admin")
                 found.add((answer.status, member in json.loads(answer.body)))
         return found
 
-    questions = [pool.submit(ask, "POST", "/fleet/orders", "reached"), pool.submit(ask, "GET", "/status/upstream/tunnels", "tunnels")]
+    questions = [pool.submit(ask, "POST", "/api/v1/orders", "reached"), pool.submit(ask, "GET", "/status/upstream/tunnels", "tunnels")]
     try:
         changed(node, "upgrade")
     finally:

@@ -23,7 +23,6 @@ import Testing
         ],
         "Worker/Fleet": [
             "WorkerFleet": ["Worker", "ProxyPort", "ProxyConnection", "UpstreamPort"], "DeviceTokens": ["Authentications"],
-            "OrderRequest": ["AdminConnection", "AdminTarget"],
         ],
         "Worker/Visits": ["VisitReporter": ["ProxyPort"], "LastVisit": ["ProxyConnection", "StreamConnection"]],
         "Worker/Claims": ["ClaimTable": ["Worker", "ProxyPort"], "OfferHeader": ["UpstreamConnection"]],

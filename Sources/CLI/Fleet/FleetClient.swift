@@ -1,7 +1,6 @@
-// Reads the inventories of all nodes and gives orders, through the admin port or one node's control socket.
+// Reads the inventories of all nodes, and gives orders through the API.
 
 internal import Glibc
-internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoDocuments
@@ -10,10 +9,12 @@ internal import PikoHelpers
 internal import PikoJSON
 internal import PikoTelemetry
 internal import PikoText
+internal import PikoWire
 
 /// Talks to a cluster about its devices.
 final class FleetClient {
-    private let config: FleetToolConfig
+    private let config: StatusConfig
+    private let api: APIClient
     /// The nodes that answered the last question.
     private(set) var nodes: [String] = []
     /// The nodes that did not.
@@ -21,10 +22,13 @@ final class FleetClient {
     private lazy var hosts = HostNames(config)
     private var warnedOf: Set<String> = []
 
-    /// An order travels in a header, and the admin port takes heads of 16 KiB.
-    private static let orderBytesMax = 10_240
+    /// Well within the API's limit for a body.
+    private static let orderBytesMax = 32_768
 
-    init(_ config: FleetToolConfig) { self.config = config }
+    init(_ config: FleetToolConfig) {
+        self.config = config.status
+        api = APIClient(to: config.status)
+    }
 
     /// The devices by key. `pages`: only those pages are needed.
     func devices(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [String: DeviceView] {
@@ -37,7 +41,7 @@ final class FleetClient {
         var places: [String: Int] = [:]
         var failure: CommandFailure?
         (nodes, missing) = ([], [])
-        let asked = config.controlSocket.isEmpty ? try ClusterNodes.list(config.status) : try nodesOfSocket()
+        let asked = try ClusterNodes.list(config)
         for (node, isReachable) in asked {
             do throws(CommandFailure) {
                 guard isReachable else { throw CommandFailure("unreachable") }
@@ -73,7 +77,7 @@ final class FleetClient {
 
     /// The pages that may have a device with this name or alias. Nil if the node doesn't tell.
     func pages(ofDeviceCalled name: String) -> Set<Int>? {
-        let node = config.controlSocket.isEmpty ? config.status.forward : "local"
+        let node = config.forward
         guard let numbers = (try? get("alias-\(Hex.encode(Array(name.utf8)))", from: node))?["pages"]?.array else { return nil }
         return Set(numbers.compactMap { $0.integer.map { Int($0) } } + [InventoryPages.page(of: name)])
     }
@@ -94,8 +98,7 @@ final class FleetClient {
     }
 
     private func get(_ page: String?, from node: String) throws(CommandFailure) -> JSONValue {
-        guard config.controlSocket.isEmpty else { return try askSocket(FleetRequest(node: node, page: page)) }
-        return try ClusterNodes.get("/status/devices" + (page.map { "/\($0)" } ?? ""), from: node, config.status)
+        try ClusterNodes.get("/status/devices" + (page.map { "/\($0)" } ?? ""), from: node, config)
     }
 
     /// Gives the order for these devices to a node. Returns the devices that it reached.
@@ -109,43 +112,35 @@ final class FleetClient {
             }
             var batch = order
             batch.devices = Array(rest.prefix(max(count, 1)))
-            let request = batch.json
             rest = rest.dropFirst(max(count, 1))
-            var asked = config.status
-            asked.forward = node
-            let answer =
-                config.controlSocket.isEmpty
-                ? try StatusCommand.get("/fleet/orders", asked, posting: ["x-piko-order: \(DeviceProof.encode(request.documentBytes))"])
-                : try askSocket(FleetRequest(node: node, order: request))
-            reached += answer["reached"]?.allStrings ?? []
+            var request = DeviceOrder()
+            request.node = node
+            request.order = batch.json
+            reached += DeviceOrderAnswer(try post(request)).reached
         }
         return reached
     }
 
-    func nodesOfSocket() throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
-        let answer = FleetNodes(try askSocket(FleetRequest(page: "0", listsNodes: true)))
-        // Without shared settings, the socket speaks for its own node only.
-        guard let live = answer.live else { return [("local", true)] }
-        if !config.status.forward.isEmpty { return [(config.status.forward, true)] }
-        return live.map { ($0, true) } + (answer.unreachable ?? []).map { ($0, false) }
+    /// Removes an offline device from every node's list.
+    func forget(_ device: DeviceView) throws(CommandFailure) {
+        let path = "devices/\(PercentText.encode(device.name))?" + PercentText.query([("tenant", device.tenant ?? "")])
+        if let failure = Receipt(try call(.delete, path, nil)).nodes?.failure { throw CommandFailure(VisibleText.escaping(failure)) }
     }
 
-    private func askSocket(_ question: FleetRequest) throws(CommandFailure) -> JSONValue {
-        let request = question.json.updating([JSONMember("command", .string("devices"))] + ControlCommand.author)
-        func parse(_ bytes: [UInt8]) throws(CommandFailure) -> JSONValue {
-            guard let value = try? JSONValue.parse(bytes.span, bytesMax: Questioner.answerBytesMax) else {
-                throw CommandFailure("the answer is not JSON; is this a server's control socket?")
-            }
-            if let error = value["error"]?.string { throw CommandFailure(error) }
-            return value
-        }
-        func ask() throws(CommandFailure) -> JSONValue {
-            let answer = try parse(try Questioner().ask(request.documentBytes + [UInt8(ascii: "\n")], at: config.controlSocket))
-            return try parse(Array(FleetAnswer(answer).body.utf8))
-        }
-        // A node that is being handed over refuses orders and closes its connections. The next connection waits for the new program.
-        if let answer = try? ask() { return answer }
+    /// A node that is being upgraded fails an order for a moment. A device carries out a repeated order only once.
+    private func post(_ request: DeviceOrder) throws(CommandFailure) -> JSONValue {
+        if let answer = try? call(.post, "orders", request.json) { return answer }
         usleep(200_000)
-        return try ask()
+        return try call(.post, "orders", request.json)
+    }
+
+    /// The command adds the program's name to every failure itself.
+    private func call(_ method: Method, _ path: String, _ body: JSONValue?) throws(CommandFailure) -> JSONValue {
+        do {
+            return try api.call(method, path, body)
+        } catch {
+            let prefix = "piko: "
+            throw error.message.hasPrefix(prefix) ? CommandFailure(String(error.message.dropFirst(prefix.count))) : error
+        }
     }
 }

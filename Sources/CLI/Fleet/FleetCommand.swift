@@ -20,35 +20,13 @@ enum FleetCommand {
             Output.complain("piko: fleet update needs either FILE or --revert\n")
             return 2
         }
-        if config.status.token.isEmpty { config.status.token = ProgramEnvironment.variables["PIKO_TOKEN"] ?? "" }
-        if config.controlSocket.isEmpty {
-            config.status.url = LocalAdminPort.url(config.status, invocation)
-            config.controlSocket = localSocket(config.status, invocation) ?? ""
-        }
+        config.status = try ServerChoice.resolve(config.status, invocation)
         do throws(CommandFailure) {
             let (text, isGood) = try answer(invocation, config)
             return Output.print(text) && isGood ? 0 : 1
         } catch {
             throw CommandFailure("piko: \(error.message)")
         }
-    }
-
-    /// The socket of the server on this machine, if the command names no server and the admin port would ask for a token.
-    private static func localSocket(_ config: StatusConfig, _ invocation: Invocation) -> String? {
-        guard invocation.configPath == nil, config.token.isEmpty, !invocation.flags.contains(where: { $0.name == "server.url" }),
-            let server = try? ControlCommand.target(of: Invocation(command: .manage, flags: [])), let local = ControlCommand.info(server)
-        else { return nil }
-        if let node = try? ClusterNodes.get("/status/node", from: "local", config) {
-            // The port may be an SSH tunnel to another server.
-            let onlyReads = [.fleetList, .fleetShow].contains(invocation.command)
-            if onlyReads || node["node_id"] != local.answer["node_id"] { return nil }
-        }
-        var socket = FleetToolConfig()
-        socket.controlSocket = local.path
-        if local.answer.number("nodes") > 1, (try? FleetClient(socket).nodesOfSocket())?.first?.name == "local" {
-            Output.complain("warning: these nodes share no settings, so without a token only this node's devices are reached\n")
-        }
-        return local.path
     }
 
     private static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
@@ -123,10 +101,7 @@ enum FleetCommand {
         case .fleetForget:
             let device = try find(invocation, client, config)
             if device.isOnline { throw CommandFailure("the device is online; stop or revoke it first") }
-            for node in client.nodes { _ = try client.give(FleetOrder(.forget), for: [device.key], at: node) }
-            guard try client.devices(onPages: [InventoryPages.page(of: device.key)])[device.key] == nil else {
-                throw CommandFailure("the device has just returned; stop or revoke it first")
-            }
+            try client.forget(device)
             return ("", client.missing.isEmpty)
         default:
             let rows = try list(client, config)
@@ -155,7 +130,7 @@ enum FleetCommand {
         devices.removeAll { !$0.matches(config, now: now) }
         let hasTenants = devices.contains { $0.key.utf8.contains(UInt8(ascii: "/")) }
         if config.status.output == .table {
-            let hosts = HostNames(config)
+            let hosts = HostNames(config.status)
             for index in devices.indices { devices[index].node = hosts.label(devices[index].node) }
         }
         let rows = devices.map { $0.row(isFlat: isFlat, hasTenants: hasTenants) }

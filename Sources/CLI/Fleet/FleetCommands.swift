@@ -9,9 +9,8 @@ enum FleetCommands {
     static let fleet = CommandSpec(
         name: "fleet", summary: "Enrol, list and configure devices.",
         details: """
-            Manages agents on many devices, across the whole cluster (docs/edge.md). On a server's machine, root needs no token. Elsewhere, \
-            diagnose, apply, update and forget need one from piko token create --manage-fleet; name, revoke and stop-enrolment need an \
-            admin key.
+            Manages agents on many devices, across the whole cluster (docs/edge.md). On a server's machine, root needs no key. Elsewhere, \
+            add --server.url, and set $PIKO_ADMIN_KEY. diagnose, apply and update need a key from piko server admin-key NAME --deploy.
             """,
         subcommands: [
             key, list, show, DeviceNaming.command, diagnose, apply, update, forget, DeviceRevocation.command,

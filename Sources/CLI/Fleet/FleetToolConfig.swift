@@ -34,7 +34,6 @@ struct EnrolmentConfig: Configuration {
 /// Which server the other commands ask, and about which devices.
 struct FleetToolConfig: Configuration {
     var status = StatusConfig()
-    var controlSocket = ""
     var tenant = ""
     var isWithoutTenant = false
     var labels: [String] = []
@@ -52,10 +51,7 @@ struct FleetToolConfig: Configuration {
     init() { status.output = .table }
 
     static let common: [Setting<FleetToolConfig>] =
-        Setting.group("", \.status, StatusConfig.common.filter { $0.path != "watch" }) + [
-            Setting(
-                "server.control_socket", \.controlSocket, placeholder: "PATH",
-                "Use this control socket instead of the admin port. It needs no token. It reaches other nodes only if they share settings."),
+        Setting.group("", \.status, StatusConfig.ofStatus.filter { $0.path != "watch" }) + [
             Setting("tenant_id", \.tenant, "Only the devices of this tenant."),
             Setting("without_tenant", \.isWithoutTenant, "Only your own devices, which belong to no tenant."),
         ]

@@ -1,4 +1,4 @@
-// The listings of `piko server status`, `info`, `workers` and `usage`. Rates appear only with `--watch`.
+// The listings of `piko server status`, `info` and `usage`. Rates appear only with `--watch`.
 
 import PikoConfig
 
@@ -7,7 +7,6 @@ extension Listing {
     static func of(_ command: Command) -> Listing? {
         switch command {
         case .serverInfo: info
-        case .serverWorkers: Listing(tables: [workers])
         case .serverUsage: usage
         case .serverStatusProblems: Listing(["severity", "subject", "problem", "since"], remark: detail, ifEmpty: "No problems.")
         case .serverStatusEndpoints: endpoints

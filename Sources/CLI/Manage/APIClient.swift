@@ -1,4 +1,4 @@
-// Calls /api/v1: at `--server.url` if that is given, and otherwise through the control socket of the server on this machine.
+// Calls /api/v1, at the admin port or through the control socket. `ServerChoice` says which.
 
 import Glibc
 import PikoBase
@@ -19,12 +19,11 @@ struct APIClient {
     }
 
     static let bodyBytesMax = 49_152
-    private static let keyVariable = "PIKO_ADMIN_KEY"
     static let remoteFlags =
         [
             FlagSpec(
                 name: "server.url", placeholder: "URL",
-                help: "A node's admin port or admin.host, with an admin key in $\(keyVariable). By default, the server on this machine.")
+                help: "A node's admin port or admin.host, with an admin key in $PIKO_ADMIN_KEY. By default, the server on this machine.")
         ] + StatusConfig.flags(StatusConfig.common).filter { $0.name.hasPrefix("server.tls.") }
 
     private static var tooOld: CommandFailure {
@@ -37,33 +36,47 @@ struct APIClient {
         func only(_ specs: [FlagSpec]) -> Invocation {
             Invocation(command: .manage, flags: invocation.flags.filter { flag in specs.contains { $0.name == flag.name } })
         }
-        let (environment, local) = (ProgramEnvironment.variables, only(ServerCommands.controlFlags))
-        guard invocation.flags.contains(where: { $0.name == "server.url" }) else {
+        let local = only(ServerCommands.controlFlags)
+        if let other = local.flags.first, invocation.flags.contains(where: { $0.name == "server.url" }) {
+            throw CommandFailure("piko: --server.url can't be combined with --\(other.name)")
+        }
+        guard local.flags.isEmpty, Self.takesURL(invocation) else {
             way = .socket(try ControlCommand.target(of: local))
             return
         }
-        if let other = local.flags.first { throw CommandFailure("piko: --server.url can't be combined with --\(other.name)") }
-        var config = try ConfigurationFile.load(StatusConfig.self, only(Self.remoteFlags), environment: environment)
-        config.token = try Self.key(in: environment)
-        way = .port(config)
+        let given = try ConfigurationFile.load(StatusConfig.self, only(Self.remoteFlags), environment: ProgramEnvironment.variables)
+        way = Self.way(to: try ServerChoice.resolve(given, invocation))
     }
 
-    /// The admin key for `--server.url`. Empty if there is none.
-    static func key(in environment: [String: String]) throws(CommandFailure) -> String {
-        let key = environment[keyVariable] ?? ""
-        guard key.isPrintableASCII else { throw CommandFailure("piko: $\(keyVariable) must hold only the key") }
-        return key
+    /// `chosen`: a result of `ServerChoice`.
+    init(to chosen: StatusConfig) { way = Self.way(to: chosen) }
+
+    private static func way(to chosen: StatusConfig) -> Way {
+        guard let socket = chosen.controlSocket else { return .port(chosen) }
+        var server = ServerConfig()
+        server.server.controlSocket = socket
+        return .socket(server)
+    }
+
+    /// The other commands work only at the control socket.
+    private static func takesURL(_ invocation: Invocation) -> Bool {
+        var spec: CommandSpec? = Commands.piko
+        for word in invocation.path.dropFirst() { spec = spec?.subcommands.first { $0.name == word } }
+        return spec?.flags.contains { $0.name == "server.url" } == true
     }
 
     /// The body of a successful answer. `path` is below /api/v1/.
     func call(_ method: Method, _ path: String, _ body: JSONValue? = nil) throws(CommandFailure) -> JSONValue {
-        try Self.body(of: try send(method, path, body))
+        try self.body(of: try send(method, path, body))
     }
 
-    private static func body(of answer: (status: Int, body: JSONValue)) throws(CommandFailure) -> JSONValue {
+    private func body(of answer: (status: Int, body: JSONValue)) throws(CommandFailure) -> JSONValue {
         guard (200..<300).contains(answer.status) else {
-            if answer.status == Refusal.Kind.wrongMethod.rawValue || answer.body.text("error").hasPrefix("no such route") { throw tooOld }
-            throw CommandFailure("piko: " + VisibleText.escaping(answer.body["error"]?.string ?? "status \(answer.status)"))
+            let isUnknownRoute = answer.body.text("error").hasPrefix("no such route")
+            if isUnknownRoute || answer.status == Refusal.Kind.wrongMethod.rawValue { throw Self.tooOld }
+            var message = "piko: " + VisibleText.escaping(answer.body["error"]?.string ?? "status \(answer.status)")
+            if case .port(let config) = way, [401, 403].contains(answer.status) { message += config.adviceOnDefaultPort }
+            throw CommandFailure(message)
         }
         return answer.body
     }
@@ -71,7 +84,7 @@ struct APIClient {
     /// Nil if there is no such object.
     func find(_ path: String) throws(CommandFailure) -> JSONValue? {
         let answer = try send(.get, path, nil)
-        return answer.status == Refusal.Kind.unknown.rawValue ? nil : try Self.body(of: answer)
+        return answer.status == Refusal.Kind.unknown.rawValue ? nil : try body(of: answer)
     }
 
     var isLocal: Bool { if case .socket = way { true } else { false } }
@@ -128,7 +141,7 @@ struct APIClient {
                 }
                 return (answer.status, value)
             } catch {
-                throw CommandFailure("piko: \(url.settingText): \(error.message)")
+                throw CommandFailure("piko: \(url.settingText): \(error.message)\(config.adviceOnDefaultPort)")
             }
         }
     }

@@ -18,6 +18,7 @@ enum AdminKeyCommands {
         arguments: [ArgumentSpec(name: "NAME", help: "The key's holder, for the audit log.", isOptional: true)],
         flags: [
             FlagSpec(name: "revoke", placeholder: "BOOL", isTruth: true, help: "Revoke all keys with this name, or the key with this ID."),
+            FlagSpec(name: "deploy", placeholder: "BOOL", isTruth: true, help: "The key may also give orders to devices."),
             ManageCommand.expires("key", "0"),
         ], isLocal: true, ExampleSpec("piko server admin-key billing > billing.key", "Make a key for a program:"),
         ExampleSpec("piko server admin-key --revoke billing", "Revoke it:"))
@@ -36,11 +37,14 @@ enum AdminKeyCommands {
         }
         if command.name.isEmpty || command.name == "list" {
             return try command.printList(
-                "admin-keys", columns: ["name", "id", "created", "expires", "created_by"],
-                listing: Listing(["name", "id", "created", ListingField("expires", kind: .expiry), "created_by"]),
+                "admin-keys", columns: ["name", "id", "created", "expires", "created_by", "deploy"],
+                listing: Listing(["name", "id", "created", ListingField("expires", kind: .expiry), "deploy", "created_by"]),
                 ifEmpty: "No keys. Make one with: piko server admin-key NAME")
         }
-        let answer = try command.client.call(.post, path, try command.lifetime(usual: .zero).json)
+        var request = AdminKeyRequest()
+        request.lifetime = try command.lifetime(usual: .zero)
+        request.mayDeploy = try command.value("deploy")
+        let answer = try command.client.call(.post, path, request.json)
         let made = NewAdminKey(answer)
         return command.print(
             secret: made.key, of: answer,

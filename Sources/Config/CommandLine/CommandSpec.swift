@@ -11,8 +11,6 @@ public enum Command: Equatable, Sendable {
     case serverDiagnose
     /// `piko server info`
     case serverInfo
-    /// `piko server workers`
-    case serverWorkers
     /// `piko server reload`
     case serverReload
     /// `piko server upgrade`

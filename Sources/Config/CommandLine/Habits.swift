@@ -19,6 +19,7 @@ enum Habits {
         "piko uninstall": "to remove a share, use piko service remove",
         "piko nodes add": "use piko server invite-node",
         "piko server add": "use piko users invite for a user, or piko server invite-node for a node",
+        "piko server workers": "use piko server status workers",
         "piko server start": "piko server starts a server without a further command",
     ]
 
@@ -30,6 +31,7 @@ enum Habits {
         (["--remote-addr"], "port", "use --port for a public port"),
         (["--authtoken"], "profile", "store the token with piko login"),
         (["--pooling-enabled"], "profile", "leave it out, because agents with the same endpoint always share its load"),
+        (["--manage-fleet"], "key-file", "tokens only read; for orders to devices, make a key with piko server admin-key NAME --deploy"),
         (["--all"], "config.last-good-path", "leave it out, because all listeners in the file start"),
     ]
 

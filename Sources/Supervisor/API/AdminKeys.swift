@@ -12,6 +12,7 @@ import PikoHelperJobs
 import PikoJSON
 import PikoReactor
 import PikoRecords
+import PikoServerSettings
 import PikoText
 
 extension RecordKind {
@@ -36,6 +37,7 @@ struct AdminKeys: OperationSource {
         var created: UInt64 = 0
         var expiry: UInt64?
         var maker: String?
+        var mayDeploy: Bool?
 
         var id: String { String(key.name.prefix(8)) }
 
@@ -44,6 +46,7 @@ struct AdminKeys: OperationSource {
             fields.map("created", &created)
             fields.optional("expires", &expiry)
             fields.optional("created_by", &maker)
+            fields.optional("deploy", &mayDeploy)
         }
 
         var document: AdminKeyDocument {
@@ -53,6 +56,7 @@ struct AdminKeys: OperationSource {
             document.created = DateTime(unixSeconds: created)
             document.expires = expiry.map(DateTime.init(unixSeconds:))
             document.createdBy = maker
+            document.mayDeploy = mayDeploy == true
             return document
         }
     }
@@ -75,7 +79,8 @@ struct AdminKeys: OperationSource {
 
     /// Nil unless the key is valid.
     func author(of secret: String, at now: UnixTime) -> Caller? {
-        validEntry(Self.key(of: secret), at: now).map { Caller(role: .admin, author: "key \($0.name) (\($0.id))", keyMaker: $0.maker) }
+        guard let entry = validEntry(Self.key(of: secret), at: now) else { return nil }
+        return Caller(role: entry.mayDeploy == true ? .deployer : .admin, author: "key \(entry.name) (\(entry.id))", keyMaker: entry.maker)
     }
 
     func filter(at now: UnixTime) -> AdminKeyFilter { AdminKeyFilter(digests: entries(at: now).map(\.key.name)) }
@@ -100,25 +105,27 @@ struct AdminKeys: OperationSource {
         call.reply(query.page(found, key: { "\($0.name) \($0.id)" }, document: { $0.document }))
     }
 
-    private func create(_ call: Call<Lifetime, NewAdminKey>) throws {
+    private func create(_ call: Call<AdminKeyRequest, NewAdminKey>) throws {
         guard call.name.utf8.count <= 63, call.name.utf8.allSatisfy({ ASCII.isAlphanumeric($0, or: "-_.@") }) else {
             throw Refusal(field: "name", "use 1 to 63 letters, digits and the characters - _ . @")
         }
         guard entries(at: call.now).count < Self.countMax else {
             throw Refusal(.conflict, "there are \(Self.countMax) admin keys; revoke some")
         }
-        let secret = APICall.keyPrefix + NewToken.secret(of: Random.bytes(32))
-        let expiry = call.input.expiry(from: call.now)
+        let secret = AdminKeyText.prefix + NewToken.secret(of: Random.bytes(32))
+        let expiry = call.input.lifetime.expiry(from: call.now)
         let maker = call.caller.author == AuditLog.controlSocket ? nil : call.caller.author
-        let entry = Entry(key: Self.key(of: secret), name: call.name, created: UInt64(call.now.seconds), expiry: expiry, maker: maker)
+        var entry = Entry(key: Self.key(of: secret), name: call.name, created: UInt64(call.now.seconds), expiry: expiry, maker: maker)
+        if call.input.mayDeploy == true { entry.mayDeploy = true }
         var answer = NewAdminKey()
         answer.key = secret
         answer.expires = entry.document.expires
         addAddress(&answer)
         // A key for a few hours is useful even on a node that stores nothing.
-        let isBrief = expiry != nil && call.input.duration <= .days(1)
+        let isBrief = expiry != nil && call.input.lifetime.duration <= .days(1)
         let change = RecordChange.set(entry.key, entry.json.documentBytes, expires: expiry.map { $0 + Self.day })
-        store.write([change], isBestEffort: isBrief) { call.reply(answer, isNew: true, audit: AuditEntry(detail: entry.id), after: $0) }
+        let line = AuditEntry(detail: entry.mayDeploy == true ? "\(entry.id) deploy" : entry.id)
+        store.write([change], isBestEffort: isBrief) { call.reply(answer, isNew: true, audit: line, after: $0) }
     }
 
     private func revoke(_ call: Call<NoInput, DoneDocument>) throws {

@@ -101,6 +101,7 @@ struct OperationTable {
     private static func denial(needing role: APICall.Role) -> Refusal {
         switch role {
         case .controlSocket: Refusal(.forbidden, "only the control socket may do this; run the command on the server's machine")
+        case .deployer: Refusal(.forbidden, "this needs a key from piko server admin-key NAME --deploy")
         case .admin: Refusal(.forbidden, "this needs an admin key; make one with piko server admin-key NAME, or run piko server ui")
         default: Refusal(.forbidden, "without an admin key or token, use the port's IP address or localhost in the URL")
         }

@@ -1,8 +1,10 @@
-// The /status reports of all nodes at the control socket, for an operator whom the admin port refuses.
+// The /status reports of all nodes at the control socket.
 
+import PikoBase
 import PikoControl
 import PikoFeatureSeam
 import PikoJSON
+import PikoReactor
 import PikoRecords
 
 /// Answers the command `report`, and the call by which another supervisor passes it on.
@@ -31,7 +33,10 @@ struct SocketReports {
         let node = ["", "local"].contains(named) ? parts.records.nodeID : named
         parts.calls.call(node, Self.name, Array(line.text("path").utf8)) { result in
             let report = Self.decode(result)
-            reply(JSONValue(fields: ["status": .count(report.status), "text": .string(String(decoding: report.body, as: UTF8.self))]))
+            // The command then asks that port, which forwards without a key.
+            let port = result == .failure(.noClusterKey) ? parts.ports.addresses(.admin).first : nil
+            let text = String(decoding: report.body, as: UTF8.self)
+            reply(JSONValue(fields: ["status": .count(report.status), "text": .string(text), "admin_addr": .text(port?.description)]))
         }
     }
 

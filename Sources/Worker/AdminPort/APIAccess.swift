@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoControl
 import PikoMemory
+import PikoServerSettings
 import PikoWire
 
 /// Reads credentials, and recognises requests from other sites' pages.
@@ -19,7 +20,7 @@ enum APIAccess {
         let value = bytes.extracting(place)
         guard let range = try? BearerToken.token(in: value), range.count <= 128 else { return nil }
         let token = String(decoding: [UInt8](copying: value.extracting(range)), as: UTF8.self)
-        return token.hasPrefix(APICall.keyPrefix) ? token : nil
+        return token.hasPrefix(AdminKeyText.prefix) ? token : nil
     }
 
     /// The request without its body.

@@ -19,7 +19,6 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     /// What a request waits for, and how long.
     private var route = AdminRoute.health
     private var path = ""
-    private var order: OrderRequest?
     /// The request that waits while the supervisor checks its admin key.
     private var unchecked: AdminTarget?
     private var forward: AdminForward?
@@ -145,16 +144,16 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
 
     private func serve(_ target: AdminTarget, hasKey: Bool) {
         do throws(HTTPError) {
-            if target.path != OrderRequest.path, !hasKey { try authorise(target) }
-            order = try withHeadBytes { bytes throws(HTTPError) in
-                target.path == OrderRequest.path ? try OrderRequest(head, bytes, for: target.forward, from: peer, port) : nil
-            }
+            if !hasKey { try authorise(target) }
         } catch {
             respondError(status: error.status, error.reason)
             return
         }
+        if target.path == "/fleet/orders" {
+            return respondError(status: 410, "orders need this version of piko, and a key from piko server admin-key NAME --deploy")
+        }
         guard let route = AdminRoute(path: target.path) else { return notFound() }
-        guard head.method == .get || head.method == .head || order != nil else {
+        guard head.method == .get || head.method == .head else {
             respondError(status: 405, "method not allowed")
             return
         }
@@ -225,7 +224,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     private func ask(_ report: String) {
         self.report.removeAll()
         waitFor(Self.reportTime)
-        statusRequest = port.questions.ask(self) { order?.packet(number: $0) ?? ControlPacket(.reportRequest(request: $0, path: report)) }
+        statusRequest = port.questions.ask(self) { ControlPacket(.reportRequest(request: $0, path: report)) }
     }
 
     private func timeIsUp() {
@@ -357,8 +356,8 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             endWaiting()
             return respondError(status: 502, "upstream unreachable")
         }
-        let proof = order?.fields ?? port.hopProof.adminFields(path: path, now: SystemClock.unixSeconds)
-        forward = AdminForward(context.loop, channel, order == nil ? .get : .post, path: path, fields: proof) { [unowned self] answer in
+        let proof = port.hopProof.adminFields(path: path, now: SystemClock.unixSeconds)
+        forward = AdminForward(context.loop, channel, path: path, fields: proof) { [unowned self] answer in
             port.nodes.adminAsked(forwardedTo, over: channel, hasAnswered: answer != nil)
             forward = nil
             endWaiting()

@@ -31,11 +31,11 @@ final class AdminForward {
     ]
 
     /// Asks for the path, with these field lines. Calls `done` once, with nil if there is no answer. The caller keeps the deadline.
-    init(_ loop: Loop, _ node: Channel, _ method: Method = .get, path: String, fields: [UInt8], done: @escaping (ForwardedAnswer?) -> Void) {
+    init(_ loop: Loop, _ node: Channel, path: String, fields: [UInt8], done: @escaping (ForwardedAnswer?) -> Void) {
         self.node = node
         self.done = done
         let lines = fields.split { $0 == 0x0D || $0 == 0x0A }.map { String(decoding: $0, as: UTF8.self) }
-        let request = ClientRequest(method, path, host: node.peer?.description ?? "node", fields: lines)
+        let request = ClientRequest(.get, path, host: node.peer?.description ?? "node", fields: lines)
         let client = HTTPClient(loop, deadline: .never, bytesMax: Self.answerBytesMax)
         client.isEnough = { [weak self] response in self?.reserve(response.body.count) != true }
         client.send(request, over: node) { [weak self] outcome in

@@ -17,10 +17,10 @@ struct AdminHostGate {
     /// Field lines of every answer. Users' sites are siblings of this host. The last line lets the page keep its key over a reload.
     static let fields = Array("X-Frame-Options: DENY\r\nCross-Origin-Opener-Policy: same-origin\r\nx-piko-admin-host: true\r\n".utf8)
 
-    /// The reports that the page reads.
+    /// The reports that the page and `piko fleet` read.
     private static let reports: Set<StatusRoute> = [
         .node, .ports, .routes, .endpoints, .health, .failures, .problems, .history, .certificates, .tunnelsOfEndpoint, .clusterHealth,
-        .clusterNodes,
+        .clusterNodes, .devices, .devicePage,
     ]
 
     /// Throws unless the client may use the host at all. `serverName`: the name that the connection was made for.

@@ -87,7 +87,7 @@ final class AdminQuestions {
     }
 
     private func send(_ request: UInt64) {
-        // Between two programs, an order would lose its field. The next greeting sends it.
+        // Between two programs, a call would lose its field. The next greeting sends it.
         guard let question = asking[request], !question.isSent, question.fields.isEmpty || !supervisor.features.isEmpty else { return }
         if question.message == .apiCall {
             guard supervisor.features.contains(ControlFeatures(field: .api)) else { return }
@@ -118,7 +118,7 @@ final class AdminQuestions {
     func reportPage(_ request: UInt64, _ status: UInt16, _ page: [UInt8], isLast: Bool) {
         if isLast { sentCalls.remove(request) }
         guard let question = asking[request] else { return supervisor.otherReportPage(request, page, isLast) }
-        // An order that gets 503 was not carried out.
+        // A call that gets 503 was not carried out.
         let mayRetry = !question.fields.isEmpty && loop.now - question.askedAt < Self.retryTime
         if status == 503, isLast, mayRetry { return retry(request) }
         if isLast { asking[request] = nil }

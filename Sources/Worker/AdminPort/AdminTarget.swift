@@ -45,7 +45,6 @@ enum AdminRoute: Equatable {
         case "/health": self = .health
         case "/ready": self = .ready
         case "/metrics": self = .metrics
-        case OrderRequest.path: self = .report(StatusRoute.devices.rawValue)
         case "/status/upstream/endpoints": self = .endpoints
         case APICall.root + "openapi.json", AdminPage.folder + "openapi.json": self = .openAPI
         case _ where path.hasPrefix(APICall.root): self = .api

@@ -65,7 +65,7 @@ class Site:
         self.context = ssl.create_default_context(cafile=self.authority.file)
         self.services = Services(findings, folder, self.authority)
         self.certificate = self.services.certificate(self.upstream_name)
-        self.admin_token = token(key("operators"), seconds=DAY, sub="operator", piko={"manage_fleet": True})
+        self.admin_token = token(key("operators"), seconds=DAY, sub="operator")
 
     # ---- Addresses and tokens ----
 

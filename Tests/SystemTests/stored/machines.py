@@ -107,7 +107,7 @@ def record_device(site, home, prefix, tenant=None):
         pushed = f"{name}-pushed"
         listener = {"endpoint_id": "{device}-pushed", "addr": f"{LOOPBACK}:{site.ports.service}"}
         site.write("server/listeners.yaml", {"listeners": [listener]})
-        site.run("fleet", "apply", "listeners.yaml", "--device", name, *admin_flags(site))
+        site.run("fleet", "apply", "listeners.yaml", "--device", name, *site.control())
         (site.folder / "server/listeners.yaml").unlink()
         fact["endpoints"].append(pushed)
         fact["visits"].append({"host": f"{pushed}.localhost", "answer": SERVICE})

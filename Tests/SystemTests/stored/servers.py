@@ -116,7 +116,8 @@ def record_domain(site):
     if site.since(12):
         site.environment["SUDO_USER"] = OPERATOR
     site.write("server/server.yaml", settings)
-    site.admin_token = site.facts["admin_token"] = site.run("token", "create", "--key-file", "admin.key", "--sub", "ops", "--manage-fleet")
+    rights = [] if site.since(13) else ["--manage-fleet"]
+    site.admin_token = site.facts["admin_token"] = site.run("token", "create", "--key-file", "admin.key", "--sub", "ops", *rights)
     site.start_servers("server")
 
     ada = record_users(site)

@@ -8,7 +8,7 @@ import signal
 from agent_life import Notifications
 from peer.http1 import wait_until
 from programs import Program, is_alive
-from stored.machines import admin_flags, write_enrolment_token
+from stored.machines import write_enrolment_token
 from stored.site import DEADLINE
 from support.updates import ProgramHost, Signer
 
@@ -49,7 +49,7 @@ def check_update(site, fact):
 
 
 def send_update(site, name):
-    site.run("fleet", "update", "update", "--device", name, "--trial", "1s", "--wait", *admin_flags(site), home="operator")
+    site.run("fleet", "update", "update", "--device", name, "--trial", "1s", "--wait", *site.control(), home="operator")
 
 
 def wait_kept(site, fact):

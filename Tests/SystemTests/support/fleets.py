@@ -56,7 +56,8 @@ class Fleet:
         self.settings = {"keys": "old", "ttl": "1h", "more": ""}
         for name in ("old", "new", "admin"):
             (folder / f"{name}.key").write_text(output("token", "key"))
-        self.admin = output("token", "create", "--key-file", folder / "admin.key", "--manage-fleet", "--sub", "ada").strip()
+        self.admin = output("token", "create", "--key-file", folder / "admin.key", "--sub", "ada").strip()
+        self.made_key = ""
         self.enrolment = self.enrolment_token("image-1")
         self.revoke()
 
@@ -81,7 +82,7 @@ class Fleet:
 
     def start(self, count: int = 1, workers: int = 1, **settings: str) -> list[Any]:
         self.settings.update(settings)
-        self.nodes = []
+        self.nodes, self.made_key = [], ""
         for number in range(count):
             node = self.clusters.node(join=self.nodes[:1], config=self.config(number), arguments=CLUSTER_KEY, workers=workers)
             self.nodes.append(node)
@@ -118,9 +119,14 @@ class Fleet:
             agent.wait_log("connected")
         return agent
 
+    def deploy_key(self) -> str:
+        self.made_key = self.made_key or output("server", "admin-key", "ada", "--deploy", "--server.control-socket", self.nodes[0].control_socket)
+        return self.made_key.strip()
+
     def command(self, *words: object, token: str | None = None) -> subprocess.CompletedProcess[str]:
         address = self.nodes[0].admin
-        return piko("fleet", *words, "--server.url", f"http://{address[0]}:{address[1]}", "--server.token", token or self.admin)
+        credential = token or (self.admin if words[0] in ("list", "show") else self.deploy_key())
+        return piko("fleet", *words, "--server.url", f"http://{address[0]}:{address[1]}", "--server.token", credential)
 
     def listed(self, *flags: str) -> dict[str, Any]:
         done = self.command("list", "--output", "json", *flags)

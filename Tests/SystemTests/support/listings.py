@@ -31,7 +31,6 @@ LISTINGS = {
     "server admin-key": r"billing .*never",
     "server certificates": r"piko\.localhost +valid",
     "server info": r"serving",
-    "server workers": r"ready .* MB",
     "server usage": r"acme +\d",
     "server status": r"2 active",
     "server status problems": r"endpoint bob-api(?s:.*)service",

@@ -29,16 +29,20 @@ def configure(node, text):
     (Path(node.folder.name) / "server.yaml").write_text(text)
 
 
-def generations(node):
-    status, text = command(node, "workers")
+def workers(node):
+    status, text = command(node, "info", "--json")
     assert status == 0, text
-    return [int(line.split(":")[1]) for line in text.splitlines() if "generation:" in line]
+    return json.loads(text)["workers"]
+
+
+def generations(node):
+    return [worker["generation"] for worker in workers(node)]
 
 
 def wait_for_generations(node, count, timeout=20):
     # Each poll starts a program.
     wait_until(lambda: len(set(generations(node))) == count, timeout * SLOW, every=0.05, slowest=0.5,
-               what=lambda: f"{count} generations alone: {command(node, 'workers')[1]}")
+               what=lambda: f"{count} generations alone: {workers(node)}")
 
 
 def compiled(path, source):

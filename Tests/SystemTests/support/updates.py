@@ -1,6 +1,5 @@
 """Updates of agents without systemd: a signing key, a host for programs, and a device whose service manager is the test."""
 
-import base64
 import contextlib
 import hashlib
 import itertools
@@ -198,8 +197,8 @@ class ManagedDevice:
     def give(self, order, until=None):
         """Repeats the order as the command does. Returns its result, or None once `until` accepts its detail."""
         order.setdefault("id", str(next(NUMBERS)))
-        text = base64.urlsafe_b64encode(json.dumps(order | {"devices": [self.name]}).encode()).rstrip(b"=").decode()
-        headers = [("Authorization", f"Bearer {self.fleet.admin}"), ("x-piko-order", text)]
+        body = json.dumps({"order": order | {"devices": [self.name]}}).encode()
+        headers = [("Authorization", f"Bearer {self.fleet.deploy_key()}")]
 
         def ask():
             result = self.facts.get("order") or {}
@@ -209,7 +208,7 @@ class ManagedDevice:
                 return [result]
             if until and until(result["detail"]):
                 return [None]
-            request(self.fleet.nodes[0].admin, "POST", target="/fleet/orders", host="admin", headers=headers)
+            request(self.fleet.nodes[0].admin, "POST", target="/api/v1/orders", host="admin", headers=headers, body=body)
             return None
         # A node takes three calls a second from a session.
         return wait_until(ask, 90 * SLOW, lambda: f"a result in {self.facts}\n{self.program.tail()}", every=0.5)[0]

@@ -26,13 +26,14 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private let shared: DeviceRecords
     private let removed: RemovedDevices
     private let records: RecordStore
-    /// Takes the control socket's requests to other nodes.
+    /// Takes orders to other nodes.
     private var question: ClusterQuestion!
     /// All workers ask this one ledger.
     private var proofs = ProofLedger(now: SystemClock.now)
 
     private static let devicesPerOrderMax = 100
     private static let instancesPerOrderMax = 4
+    private static let unknownAction = "unknown action; apply, diagnose, update, revert and forget are known"
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, counters: Counters,
@@ -50,7 +51,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         shared = DeviceRecords(parts, inventory)
         removed = RemovedDevices(parts, inventory)
         question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] request, reply in
-            answer(FleetRequest(request)) { reply($0.body) }
+            answer(request) { reply($0.body) }
         }
     }
 
@@ -92,8 +93,6 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         let link = process.link
         switch request {
         case .inventory(let updates): inventory.apply(updates, from: process.worker)
-        case .fleetOrder(let number, _) where link.isBacklogged: Report.busy.send(to: link, request: number)
-        case .fleetOrder(let number, let order): carryOut(order) { $0.send(to: link, request: number) }
         case .spendProof(let number, let digest, let time) where !link.isBacklogged:
             let isFirstUse = proofs.spend(ProofSummary(digest: digest, time: time), now: SystemClock.now)
             FeatureUpdate.proofSpent(request: number, isFirstUse ? .firstUse : .replayed).send(to: [link])
@@ -106,42 +105,46 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
             Operation(status: route) { [inventory] path, reply in reply(inventory.report(page: path.dropFirst(route.rawValue.count))) }
         }
         let naming = AliasOperations(aliases: inventory.aliases, devices: devices)
-        return devices.operations + naming.operations + enrolment.operations + reports + [Operation(command: "devices", run: command)]
+        let ordering = Operation(
+            "giveOrder", .post("orders"), for: .deployer, "Give an order to devices. It needs a key made with --deploy.", run: give)
+        return devices.operations + naming.operations + enrolment.operations + reports + [ordering]
     }
 
     var agents: any AgentDirectory { devices }
 
     var problems: [Problem] { duplicates.problems }
 
-    private func command(_ call: Call<FleetRequest, FleetAnswer>) {
-        func send(_ body: [UInt8]) { call.reply(FleetAnswer(body: body)) }
-        if call.input.listsNodes == true { return send(nodes.json.documentBytes) }
+    private func give(_ call: Call<DeviceOrder, DeviceOrderAnswer>) throws {
+        guard FleetOrder(json: call.input.order ?? .null) != nil else { throw Refusal(field: "order", Self.unknownAction) }
+        func finish(_ body: [UInt8], failure kind: Refusal.Kind) {
+            let answer = JSONValue(document: body) ?? .null
+            if let error = answer["error"]?.string { return call.refuse(Refusal(kind, error)) }
+            call.reply(DeviceOrderAnswer(answer), audit: nil)
+        }
+        let source = call.caller.address.isEmpty ? "" : " from \(call.caller.address)"
         var request = call.input
-        request.order = request.order?.updating(fields: ["author": .text(call.caller.author)])
-        guard let node = request.node, node != "local" else { return answer(request) { send($0.body) } }
+        // Another node gets the whole object, because its version may know more of it.
+        request.order = request.order?.updating(fields: ["author": .string((call.caller.author ?? "") + source)])
+        guard let node = request.node, node != "local", node != records.nodeID else {
+            return answer(request.json) { finish($0.body, failure: Refusal.Kind(rawValue: $0.status) ?? .failed) }
+        }
         question.ask(request.json, of: [node]) { answers, failures in
-            send(answers[node] ?? Report.failure(502, failures[node] ?? "").body)
+            guard let body = answers[node] else {
+                return call.refuse(Refusal(.incomplete, "node \(VisibleText.escaping(node)): \(failures[node] ?? "no answer")"))
+            }
+            finish(body, failure: .incomplete)
         }
     }
 
-    private var nodes: FleetNodes {
-        var nodes = FleetNodes()
-        // Without shared settings, a control socket speaks for its own node only.
-        if records.records(of: .settings).isEmpty { return nodes }
-        nodes.live = question.liveNodes
-        nodes.unreachable = question.nodes(.unreachable)
-        return nodes
-    }
-
-    private func answer(_ request: FleetRequest, _ reply: @escaping (Report) -> Void) {
-        guard let json = request.order else { return reply(inventory.report(page: Substring(request.page ?? ""))) }
+    private func answer(_ request: JSONValue, _ reply: @escaping (Report) -> Void) {
+        guard let json = request["order"] else { return reply(inventory.report(page: Substring(request.text("page")))) }
         var order = FleetOrder(json: json)
         order?.author = json["author"]?.string ?? AuditLog.controlSocket
         carryOut(order, reply)
     }
 
     private func carryOut(_ order: FleetOrder?, _ reply: @escaping (Report) -> Void) {
-        guard var order else { return reply(.failure(400, "unknown action; apply, diagnose, update, revert and forget are known")) }
+        guard var order else { return reply(.failure(400, Self.unknownAction)) }
         let wanted = Array(exchange(&order.devices, with: []).prefix(Self.devicesPerOrderMax))
         guard order.json.documentBytes.count <= PushedListeners.bytesMax + 2_048 else {
             return reply(.failure(400, "the order is too large"))
@@ -167,7 +170,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         }
     }
 
-    /// Orders also come from workers and other nodes, so the node that carries one out writes the line.
+    /// Orders also come from other nodes, so the node that carries one out writes the line.
     private func audit(_ order: FleetOrder, reached: [String]) {
         let object: String
         switch order.action {
