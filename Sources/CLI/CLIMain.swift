@@ -41,7 +41,6 @@ enum CLIMain {
             switch invocation.command {
             case .serverSetup: text = try SetupCommand.run(invocation)
             case .serverRun where SetupCommand.isMeant(by: invocation): text = try SetupCommand.run(invocation)
-            case .serverInvite: return try InviteCommand.run(invocation)
             case .serverInviteNode: text = try ClusterCommands.inviteNode(invocation)
             case .serverJoin: text = try JoinCommand.run(invocation)
             case .serverApply: return try ApplyCommand.run(invocation)

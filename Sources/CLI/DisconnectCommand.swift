@@ -52,7 +52,7 @@ enum DisconnectFlags {
         details: """
             Closes the connections of agents and clients on every node of the cluster. A connection must match all given flags. \
             Prints how many connections this node closed, and which other nodes it notified. Agents reconnect at once if their token \
-            is still valid. To lock a token out, add it to server.revoked_tokens_file, which also closes its connections. The exit \
+            is still valid. To lock a token out, use piko token revoke, which also closes its connections. The exit \
             status is 1 if a worker of this node may have left connections open. --authenticated also checks the notified nodes.
             """,
         command: .serverDisconnect, flags: ServerCommands.controlFlags + all.map(\.flag), needsOneOf: all.map(\.flag.name),

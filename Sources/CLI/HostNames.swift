@@ -14,10 +14,6 @@ final class HostNames {
 
     init(_ client: APIClient?) { fetch = { try? client?.list("nodes", []).filter { $0["lasting"] == .bool(true) } } }
 
-    convenience init(socket: String) {
-        self.init(try? APIClient(Invocation(command: .manage, flags: [FlagValue(name: "server.control-socket", value: socket)])))
-    }
-
     /// A member that died before it wrote its record has only an address.
     private static func host(of node: JSONValue) -> String {
         Diagnosis.plain(node.text(node["host"] == .string("") ? "proxy_addr" : "host"))

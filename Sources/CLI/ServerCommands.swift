@@ -8,7 +8,6 @@ enum ServerCommands {
         var spec = Commands.supervisor
         spec.subcommands = [
             DomainCommands.setup.listed(under: .setUp),
-            DomainCommands.invite.listed(under: .rare),
             ClusterCommands.inviteNode.listed(under: .setUp),
             JoinCommand.spec.listed(under: .setUp),
             ApplyCommand.spec.listed(under: .operate),

@@ -1,12 +1,12 @@
-// The commands that make and read tokens.
+// The commands that make, read and revoke tokens.
 
 import PikoConfig
 
 extension Commands {
     static let token = CommandSpec(
-        name: "token", summary: "Create and inspect tokens.",
+        name: "token", summary: "Create, inspect and revoke tokens.",
         details: "Creates signing secrets and the tokens (JWT) that agents and clients authenticate with, and shows a token's claims.",
-        subcommands: [tokenKey, tokenCreate, tokenInspect])
+        subcommands: [tokenKey, tokenCreate, tokenInspect, TokenRevocation.command])
 
     private static let tokenKey = CommandSpec(
         name: "key", summary: "Print a new random secret to sign tokens with.",

@@ -160,54 +160,22 @@ package struct InviteDocument: ChangeAnswer {
     }
 }
 
-/// What `piko server invite` sends. It chooses the invite's ID itself, because it may have to do without a server.
-package struct LocalInviteRequest: RequestDocument {
-    package var name = ""
-    package var folder = ""
-    package var revokes: Bool?
-    package var id: String?
-    package var expiry: UInt64?
-    package var change = UserChange()
+/// An invite for a user with only ssh. The command installs its token on the node.
+package struct SSHInvite: ChangeAnswer {
+    package var invite = InviteDocument()
+    package var agentURL = ""
+    package var publicURL = ""
 
-    package init() {}
-
-    package mutating func map(_ fields: inout Fields) {
-        fields.map("name", &name)
-        fields.map("folder", &folder, limits: .bytes(4_096), "The state folder in which the command found this socket.")
-        fields.optional("revoke", &revokes)
-        fields.optional("id", &id)
-        fields.optional("expiry", &expiry, "In seconds since 1970.")
-        change.map(&fields)
+    package var receipt: Receipt {
+        get { invite.receipt }
+        set { invite.receipt = newValue }
     }
-}
-
-/// A server with another state folder answers without any field.
-package struct LocalInviteAnswer: Document {
-    package var refusal: String?
-    package var isUnknown: Bool?
-    package var confirmed: [String]?
-    package var tooOld: [String]?
-    package var unreachable: [String]?
-    package var failure: String?
-    package var isOldKind: Bool?
-    package var token: String?
-    package var isSuspended: Bool?
-    package var endedInvites: [String]?
-    package var warnings: [String]?
 
     package init() {}
 
     package mutating func map(_ fields: inout Fields) {
-        fields.optional("refusal", &refusal)
-        fields.optional("unknown", &isUnknown)
-        fields.optional("confirmed", &confirmed)
-        fields.optional("too_old", &tooOld)
-        fields.optional("unreachable", &unreachable)
-        fields.optional("failure", &failure)
-        fields.optional("old", &isOldKind)
-        fields.optional("token", &token)
-        fields.optional("suspended", &isSuspended)
-        fields.optional("ids", &endedInvites)
-        fields.optional("warnings", &warnings)
+        fields.map("connect_url", &agentURL)
+        fields.map("public_url", &publicURL)
+        invite.map(&fields)
     }
 }

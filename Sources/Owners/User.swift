@@ -13,7 +13,7 @@ public struct User: Equatable, Sendable {
         public let id: String
         /// In seconds since 1970. Nil if it never expires, or was imported.
         public let expiry: UInt64?
-        /// Whether it is self-contained: it carries its own permissions, and needs no record.
+        /// Whether it is self-contained: it carries its own permissions. Only earlier releases have made such invites.
         public let isOldKind: Bool
 
         /// Of one user, without those that have expired.

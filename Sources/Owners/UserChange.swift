@@ -68,12 +68,6 @@ extension UserChange {
         }
     }
 
-    /// Whether a self-contained invite can say all of it.
-    package func fitsOldInvite(of user: User) -> Bool {
-        guard (reach ?? []).isEmpty, (email ?? "").isEmpty else { return false }
-        return isSuspended != true && !user.isSuspended && (adds || user.invites.isEmpty || self == UserChange())
-    }
-
     /// Each grant is a record of its own. Whatever takes something away wins over a concurrent write.
     package func records(for user: User) throws(Refusal) -> [RecordChange] {
         _ = try UserChange(checking: json)

@@ -23,7 +23,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         ("server reload", "serverReload"), ("server upgrade --binary /x/piko", "serverUpgrade binary=/x/piko"),
         ("http 3000", "agentHTTP 3000"), ("http dist", "agentHTTP dist"), ("agent http ./dist", "agentHTTP ./dist"), ("tls 1", "agentTCP 1"),
         ("login p.test --profile w", "login p.test profile=w"), ("logout", "logout"), ("server setup --domain p", "serverSetup domain=p"),
-        ("server invite --revoke ada", "serverInvite ada revoke=true"),
+        ("token revoke --sub ada", "manage sub=ada"),
         ("server status", "serverStatus"), ("status", "status"), ("connect db 1", "connect db 1"), ("connect --stdio db", "connect db stdio=true"),
         ("server drain", "serverDrain"), ("server drain --off", "serverDrain off=true"),
         ("server certificates --retry", "serverCertificates retry=true"),
@@ -49,7 +49,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     func selects(row: Int) { #expect(outcome(Self.rows[row].0) == Self.rows[row].1) }
 
     static let refusals: [(String, String)] = [
-        ("token", "piko token needs a command: key, create, inspect\nRun \"piko token --help\" for usage."),
+        ("token", "piko token needs a command: key, create, inspect, revoke\nRun \"piko token --help\" for usage."),
         ("connect db", "PORT is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
         ("connect db --stdio=false", "PORT is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
         ("connect --stdio", "NAME is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
@@ -122,7 +122,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         #expect(!outcome("--help").contains("Measure a server") && outcome("--help-all").contains("Measure a server"))
     }
 
-    @Test(arguments: [("", "forward"), ("", "token"), ("server ", "invite"), ("agent ", "http"), ("agent ", "tcp")])
+    @Test(arguments: [("", "forward"), ("", "token"), ("server ", "info"), ("agent ", "http"), ("agent ", "tcp")])
     func shortHelpDescribesOneWayForEachJob(parent: String, other: String) {
         #expect(!outcome(parent + "--help").contains("\n  \(other)  "))
         #expect(outcome(parent + "--help-all").contains("\n  \(other)  "))

@@ -60,12 +60,6 @@ import Testing
         #expect(InviteTerms(try load("--upstream.bind-addr :8001"), folder: "/").unusualForwardURL == "https://forward.p.test")
     }
 
-    @Test func noInviteCoversAForwardAuthService() throws {
-        let config = try load(file: "endpoints: [{match: app, forward_auth: {endpoint_id: oauth2-proxy, path: /auth}}]")
-        let terms = InviteTerms(text: InviteTerms(config, folder: "/").text)
-        #expect(["oauth2", "oauth", "proxy", "app"].filter(terms.reserves) == ["oauth2", "app"])
-    }
-
     @Test func anEmptyDomainOpensNothing() throws {
         let empty = Invocation(command: .serverRun, flags: [FlagValue(name: "domain", value: "")])
         let config = try ServerConfig(empty, file: nil, environment: [:])

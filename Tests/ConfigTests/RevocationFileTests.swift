@@ -21,21 +21,6 @@ import Testing
         ] as [(String, [Revocation]?)])
     func reads(_ text: String, _ expected: [Revocation]?) throws { #expect(try read(text) == expected) }
 
-    @Test func aFileThatGrowsReadsLikeANewOne() {
-        let pieces = ["", "[]\n", "# c\n", "- jti: a\n", "- sub: b", "c\n", "  tenant: t\n", "  - jti: d\n", "- {jti: e}  # f\n", "- g\n"]
-        var memo = RevocationMemo()
-        for first in pieces {
-            for second in pieces {
-                for text in pieces.flatMap({ [first, first + second, first + second + $0] }) {
-                    let file = ConfigFile(name: "list", bytes: Array(text.utf8))
-                    let remembered = try? memo.parse(file)
-                    let fresh = try? RevocationFile.parse(file)
-                    #expect(remembered == fresh, "\(text)")
-                }
-            }
-        }
-    }
-
     @Test(arguments: [
         ("jti: a\n", "list:1: is not a list"), ("- a\n", "list:1: names neither"), ("[]\n- a\n", "list:2"),
         ("- jti: a\n- jti: [b]\n", "list:2: jti: has no value"),

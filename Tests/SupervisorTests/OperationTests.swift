@@ -46,8 +46,6 @@ private final class MemoryNode: RecordKeeping, UserStore {
     func hasRevokedUser(named name: String) -> Bool { UserIndex(map).tombstones[name] != nil }
     func status(of user: User) -> UserStatus { UserStatus(user: user, blocked: nil, online: [], lastSeen: nil) }
     func rules(admitting user: User) -> [String] { [] }
-    func isKept(in folder: String) -> Bool { true }
-    func whenCurrent(_ run: @escaping () -> Void) { run() }
     func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) { write(UserIndex(map).tombstone(name, at: 1), done: done) }
 
     func change(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal) {
@@ -60,7 +58,7 @@ private final class MemoryNode: RecordKeeping, UserStore {
     }
 
     func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {
-        try self.change(order.name, change) { done(NewInvite(id: order.id, token: "t", line: "", expiry: nil, isOldKind: false), $0) }
+        try self.change(order.name, change) { done(NewInvite(id: order.id, token: "t", line: "", expiry: nil), $0) }
     }
 }
 

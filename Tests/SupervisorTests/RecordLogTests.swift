@@ -129,6 +129,7 @@ private struct Guard {
         return [
             Guard("a rule", RecordKey(.rule, "wiki")),
             Guard("a suspended user", UserFact.suspended.key(of: 0xada)),
+            Guard("a revocation", .end(RecordKey(.revocation, "jti * stolen")), removed: []),
             Guard("a suspended tenant", RecordKey(.tenantSuspension, "1")),
             try Guard(setting: "endpoints", "match=wiki&access.allow=192.0.2.0/24"),
             try Guard(setting: "proxy.access.deny", "192.0.2.0/24"),
@@ -147,7 +148,7 @@ private struct Guard {
         [
             .set(RecordKey(.settings, "another"), [1]),
             .set(RecordKey(.user, "ada"), [1]), .restrict(UserFact.endpointsMax.key(of: 0xada), [1]),
-            .set(UserFact.invite("suspended").key(of: 0xada), [1]), .end(RecordKey(.revocation, "jti * stolen")),
+            .set(UserFact.invite("suspended").key(of: 0xada), [1]), .restrict(RecordKey(.listedRevocation, "1 jti * stolen"), [1]),
             try shared(["proxy.timeout": ["45s"], "server.domain": ["piko.test"], "endpoints": ["match=wiki&max_request_rate=9"]]),
             override(.settingsField, "shared proxy.timeout"), tenant(#""endpoints": [{"match": "wiki", "max_request_rate": 9}]"#),
         ]
@@ -254,7 +255,7 @@ private struct Guard {
         node.settle { node.hasMarker }
     }
 
-    @Test func usersLimitsAndRevocationsNeitherSetTheMarkNorProveAnything() throws {
+    @Test func usersLimitsAndSharedLinesNeitherSetTheMarkNorProveAnything() throws {
         let (node, lost) = (try host(), try hostThatLostItsRules())
         for change in try Guard.others() { node.write(change) }
         lost.recover(from: node)

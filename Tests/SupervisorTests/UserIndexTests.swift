@@ -1,9 +1,10 @@
-// Users as records: merges between nodes, imports from the files of 0.3.0, and what a worker makes of a token.
+// Users as records: merges between nodes, imports from files, and what a worker makes of a token.
 
 import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoDocuments
+import PikoMigrations
 import PikoRecords
 import PikoServerSettings
 import Testing
@@ -15,7 +16,7 @@ private struct Side {
     let name: String
     var map = RecordMap()
     var index = UserIndex(RecordMap())
-    lazy var imported = FileImport(isFresh: false, file: UInt64(name.utf8.first ?? 1))
+    lazy var lines = SharedLines(file: UInt64(name.utf8.first ?? 1))
 
     subscript(name: String) -> User? { index.users(named: name).first }
 
@@ -43,12 +44,17 @@ private struct Side {
         }
     }
 
-    mutating func read(_ list: String, _ files: [String: FileImport.Invited] = [:]) throws {
-        let changes = imported.revocations(try RevocationText(path: "list", bytes: Array(list.utf8)), files, index, now: 500)
+    mutating func read(_ list: String, _ files: [String: StoredInvites.File] = [:]) throws {
+        func entries(_ bytes: [UInt8]) throws -> [Revocation] { try RevocationFile.parse(ConfigFile(name: "list", bytes: bytes)) ?? [] }
+        var old = StoredInvites()
+        old.files = files
+        old.endedIDs = try entries(InvitesOf0_12_0.endingLines(in: Array(list.utf8))).map(\.value)
+        try write(old.endings(index, now: 500))
+        try write(old.invites(index))
+        let changes = lines.share(try entries(Array(list.utf8)), index)
         try write(changes)
-        try write(FileImport.invites(files, index))
-        let stored = imported.stored
-        imported = try #require(FileImport(stored: stored))
+        let stored = lines.stored
+        lines = try #require(SharedLines(stored: stored))
     }
 }
 
@@ -144,7 +150,7 @@ private struct Side {
 
     @Test func aLineEndsItsUserOnlyIfTheCommandWroteIt() throws {
         var node = Side(name: "node")
-        let files = ["ada": FileImport.Invited(ids: ["ada-1"], modified: 10)]
+        let files = ["ada": StoredInvites.File(ids: ["ada-1"], modified: 10)]
         for (list, isRevoked) in [("[]", false), ("- jti: ada-1", true), ("[]", false)] {
             try node.read(list, files)
             #expect(node.index.isRevoked(Revocation(.id, "ada-1")) == isRevoked && node["ada"] != nil)
@@ -154,16 +160,31 @@ private struct Side {
         #expect(node.index.isRevoked(Revocation(.id, "ada-1")) && node["ada"] == nil)
     }
 
-    @Test(arguments: ["[]", "# mine\n[]\n", "# mine\n- sub: x", "- sub: x\r\n"]) func copiesLeaveTheOperatorsText(text: String) throws {
+    @Test func anEndingLineSparesALaterUserOfTheName() throws {
         var node = Side(name: "node")
-        let odd = Revocation(.subject, "a\" #b: {é}\\", tenant: "123")
-        try node.write([OwnerRecords.revoke(odd)])
-        var list = try RevocationText(path: "list", bytes: Array(text.utf8))
-        _ = list.copy(from: node.index)
-        var read = try RevocationText(path: "list", bytes: list.bytes())
-        #expect(try read.own == list.own && read.copied == [odd] && list.bytes().starts(with: "# mine".utf8) == text.hasPrefix("#"))
-        // Lost records take nothing out of the file.
-        #expect(read.copy(from: UserIndex(RecordMap())) == false)
+        try node.invite("ada", id: 1)
+        let line = "- jti: \"ada-1\"  # ends its user\r\n"
+        try node.read(line)
+        #expect(node["ada"] == nil)
+        try node.invite("ada", id: 2)
+        try node.read(line)
+        #expect(node["ada"]?.id == 2)
+    }
+
+    @Test(arguments: ["", "  # from the cluster's records", "  # withdraw"]) func aLineLastsWhileAnyNodeListsIt(comment: String) throws {
+        var (left, right) = (Side(name: "left"), Side(name: "right"))
+        let entry = Revocation(.subject, "joe")
+        try left.read("- sub: joe\(comment)\n")
+        try right.read("- sub: joe\n")
+        right.take(left.map.all)
+        try right.read("[]")
+        #expect(right.index.isRevoked(entry))
+        try right.write(SharedLines.withdrawal(of: entry, right.index))
+        #expect(!right.index.isRevoked(entry))
+        // The node was only stopped.
+        left.take(right.map.all)
+        try left.read("- sub: joe\(comment)\n")
+        #expect(left.index.isRevoked(entry))
     }
 
     @Test(arguments: ["", "- sub: x\n"]) func linesForAFormerRollbackRevokeNothing(own: String) throws {
@@ -174,10 +195,6 @@ private struct Side {
         let expected: [Revocation] = own.isEmpty ? [] : [Revocation(.subject, "x")]
         let parsed = try RevocationFile.parse(ConfigFile(name: "list", bytes: Array(text.utf8)))
         #expect(parsed == expected)
-        let list = try RevocationText(path: "list", bytes: Array(text.utf8))
-        #expect(list.own == expected)
-        let rewritten = String(decoding: try list.bytes(), as: UTF8.self)
-        #expect(rewritten == (own.isEmpty ? "[]\n" : own))
     }
 
     @Test func theLargestUserFitsIntoOneMessage() throws {

@@ -19,14 +19,9 @@ def test_entries_may_follow_the_empty_list(new_site, program, tmp_path, start):
     site, laptop = new_site(), Laptop(tmp_path, program)
     path = site.state / "revoked.yaml"
     invite = site.invite("kim")
-    site.invite("joe")
     assert laptop.log_in(site, invite).returncode == 0
     write(site, (start or path.read_text()) + "- sub: kim\n")
     wait_until(lambda: "revoked" in laptop.log_in(site, invite).stderr, DEADLINE)
-
-    succeeds("server", "invite", "joe", "--revoke", "--server.state-dir", site.state)
-    wait_until(lambda: "[" not in path.read_text(), DEADLINE, "a rewritten list")
-    assert "- sub: kim\n" in path.read_text()
 
 
 def test_an_invalid_list_is_a_problem_until_it_is_fixed(new_site):
@@ -45,7 +40,6 @@ def test_an_invalid_list_is_a_problem_until_it_is_fixed(new_site):
 
 
 def test_revocations_of_the_api_outlast_a_change_of_the_file(new_site, tmp_path):
-    """The server soon copies them into the new file, so only a request right after the reload would find a gap."""
     config = tmp_path / "server.yaml"
     config.write_text("{}")
     site = new_site("--config.path", config)

@@ -9,12 +9,9 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
 import abilities
 from programs import LIBC
 from support.domain import DEADLINE, piko
-from support.users import Member
 
 PR_SET_DUMPABLE = 4
 NOBODY = 65534
@@ -41,22 +38,6 @@ def answering(path: Path, answer: str, user: int | None = None) -> Iterator[None
         LIBC.prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)
         pool.submit(serve)
         yield
-
-
-def test_only_a_stopped_server_leads_to_the_old_kind_of_invite(tmp_path_factory: pytest.TempPathFactory) -> None:
-    folder = tmp_path_factory.mktemp("invite")
-    node = Member(folder)
-    running = node.run_invite("ada")
-    node.stop()
-    assert running.returncode == 0 and "old kind" not in running.stderr
-    assert "old kind" in node.run_invite("stopped").stderr
-    for answer in ("", "nonsense", '{"error": "busy"}'):
-        with answering(folder / "s", answer):
-            done = node.run_invite("bob")
-        assert (done.returncode, done.stdout) == (1, "") and not (node.state / "invites/bob").exists()
-    with answering(folder / "s", ""):
-        assert node.run_invite("--revoke", "ada").returncode == 1 and "ada-" in (node.state / "revoked.yaml").read_text()
-    assert "old kind" in node.run_invite("crashed").stderr
 
 
 @abilities.OTHER_USERS.needed

@@ -53,8 +53,8 @@ def entrances(node, api, route, *commands):
 
     found = [admin_port, control_socket]
     for line in commands:
-        found.append(command(line, *(["--server.state-dir", node.state] if line.startswith("server invite") else node.control)))
-        if line.startswith(("users", "tenants", "rules", "nodes")):
+        found.append(command(line, *node.control))
+        if line.startswith(("users", "tenants", "rules", "nodes", "token")):
             found.append(command(line, "--server.url", api.url))
     return found
 
@@ -83,7 +83,7 @@ def state(api, name):
 INVITE = "invite NAME --host b.NAME.test --reach db --max-endpoints 3"
 GRANTS = {"hosts": ["b.NAME.test"], "reach": ["db"], "max_endpoints": 3}
 CHANGES = [
-    ("user.invite", ("POST", "users/NAME/invites", GRANTS), f"users {INVITE}", f"server {INVITE}"),
+    ("user.invite", ("POST", "users/NAME/invites", GRANTS), f"users {INVITE}"),
     ("user.change", ("PATCH", "users/NAME", {"hosts": [], "note": "n"}), "users change NAME --host= --note n"),
     ("user.change", ("PATCH", "users/NAME", {"suspended": True}), "users suspend NAME"),
     ("user.put", ("PUT", "users/NAME", {"note": "n"})),
@@ -91,13 +91,13 @@ CHANGES = [
     ("rule.add", ("POST", "rules", {"match": "NAME", "allow_ip": ["192.0.2.0/24"]}), "rules add NAME --allow-ip 192.0.2.0/24"),
     ("rule.set", ("PUT", "rules/NAME", {"allow_ip": ["192.0.2.0/24"]}), "rules set NAME --allow-ip 192.0.2.0/24"),
     ("rule.remove", ("DELETE", "rules/NAME", None), "rules remove NAME"),
-    ("user.revoke", ("DELETE", "users/NAME", None), "users revoke NAME", "server invite --revoke NAME"),
+    ("user.revoke", ("DELETE", "users/NAME", None), "users revoke NAME"),
     ("tenant.change", ("PATCH", "tenants/tNAME", {"domains": ["tNAME.test"]}), "tenants put tNAME --domain tNAME.test"),
     ("tenant.change", ("PATCH", "tenants/tNAME", {"suspended": True}), "tenants suspend tNAME"),
     ("tenant.put", ("PUT", "tenants/tNAME", {"note": "n"}), "tenants put tNAME --note n"),
     ("tenant.token", ("POST", "tenants/tNAME/tokens", {"role": "client"}), "tenants token tNAME --client"),
     ("tenant.new-keys", ("POST", "tenants/tNAME/new-keys", None), "tenants new-keys tNAME --yes"),
-    ("token.revoke", ("POST", "revocations", {"sub": "a", "tenant": "tNAME"}), "tenants revoke tNAME --sub a"),
+    ("token.revoke", ("POST", "revocations", {"sub": "a", "tenant": "tNAME"}), "tenants revoke tNAME --sub a", "token revoke --tenant-id tNAME --sub a"),
     ("tenant.remove", ("DELETE", "tenants/tNAME", None), "tenants remove tNAME"),
 ]
 
@@ -254,7 +254,7 @@ def test_bad_input_gets_the_same_refusal(nodes, api, name, field, value, flag):
     api("PUT", "users/taker", {"hosts": ["taken.test"]})
     before = state(api, name)
     route = ("POST", "users/NAME/invites", {field: value} if flag else {})
-    ways = entrances(nodes[0], api, route, f"users invite NAME {flag}", f"server invite NAME {flag}")
+    ways = entrances(nodes[0], api, route, f"users invite NAME {flag}")
     refusals, lines = audited(nodes[0], lambda: {change(name) for change in ways})
     assert len(refusals) == 1, refusals
     assert refusals.pop().startswith(f"{field}: ")
@@ -315,7 +315,7 @@ def test_an_empty_word_is_refused(nodes, line, subject):
 
 def test_the_control_socket_names_a_bad_field(nodes):
     assert nodes[0].ask(command="invite-node", address=None, milliseconds="1h")["field"] == "milliseconds"
-    assert nodes[0].ask(command="devices", node=1)["field"] == "node"
+    assert nodes[0].ask(command="fleet-key", prefix=1)["field"] == "prefix"
 
 
 def test_the_audit_log_has_all_of_a_long_change(nodes, api):

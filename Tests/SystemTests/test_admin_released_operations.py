@@ -63,7 +63,7 @@ COMMANDS = [
     {"command": "api", "method": "DELETE", "target": "/api/v1/admin-keys/a"},
 ]
 # The previous release's own commands used these, and nothing else did.
-REMOVED = [["POST", "/fleet/orders", None], {"command": "devices"}]
+REMOVED = [["POST", "/fleet/orders", None], *(one for one in COMMANDS if one.get("command") in ("devices", "invite"))]
 # What they list depends on the moment.
 PASSING = {"connections", "samples", "problems", "Entries"}
 
@@ -144,7 +144,7 @@ def test_commands_and_servers_of_both_versions_work_together(tmp_path, program, 
 
     try:
         assert releases.build_of(node.server) == server.resolve()
-        invite = run("server invite ada --host ada.test --server.state-dir", node.state).split()[-1]
+        invite = run("users invite ada --host ada.test", *node.control).split()[-1]
         node.agent(program, invite, "http", "ada", service().port, "--host", "ada.test")
         api = admin_of(node)
         wait_until(lambda: api.names("devices"), DEADLINE)
@@ -155,7 +155,7 @@ def test_commands_and_servers_of_both_versions_work_together(tmp_path, program, 
             run(line, "--server.url", api.url)
         for line in LOCAL.replace("\n", ";").split(";"):
             run(line, *node.control)
-        run("server invite --revoke ada --server.state-dir", node.state)
+        run("users revoke ada", *node.control)
         assert api.names("users") == api.names("tenants") == []
     finally:
         node.stop()

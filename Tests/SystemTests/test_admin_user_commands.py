@@ -66,12 +66,12 @@ def test_an_invited_user_connects_and_sees_only_their_own(new_site, tmp_path, pr
     text = succeeds("status", environment=bob.environment)
     assert "ada-d*" in text and "piko connect ada-db PORT\n" in text and "piko connect ada-dns PORT --udp" in text and "ada-web" not in text
 
-    succeeds("server", "invite", "--revoke", "bob", "--server.state-dir", site.state)
+    succeeds("users", "revoke", "bob", *site.control)
     wait_until(lambda: (done := bob.run("status")).returncode == 1 and "revoked" in done.stdout, DEADLINE, "the revocation")
 
 
 def test_a_login_without_a_token_is_no_failure_of_the_server(team, tmp_path, program):
-    """This is how `piko server invite --ssh-key` tests the server's address."""
+    """This is how `piko users invite --ssh-key` tests the server's address."""
     node = team.add()
     assert "needs a token" in Laptop(tmp_path / "home", program).run("login", node.url, "--ca", certificate() / "cert").stderr
     assert request(secure(("localhost", node.port)), "GET", "/piko/v1/upstream/stranger", host="localhost").status == 401

@@ -171,7 +171,7 @@ def test_a_lost_node_is_named_until_it_is_removed(site):
     assert site.api()("GET", "devices")["missing_nodes"] == [first.id]
     assert site.api()("PUT", "users/ada", {})["nodes"]["unreachable"] == [first.id]
     label = f"{first.id} ({socket.gethostname()})"
-    assert label in piko("server", "invite", "bob", "--server.state-dir", second.state).stderr
+    assert label in piko("users", "invite", "bob", *second.control).stderr
     assert label in piko("server", "status", "endpoints", "--server.url", site.api().url).stderr
 
     done = piko("nodes", "remove", socket.gethostname(), *second.control)

@@ -15,7 +15,7 @@ from support.users import Team, team  # noqa: F401
 def test_a_wiped_first_node_admits_no_old_invite_until_it_meets_a_peer(team: Team) -> None:
     first, second = team.add(), team.add()
     second.stop()
-    ada, eve = second.invite("ada"), second.invite("eve")
+    ada, eve = second.write_old_invite("ada"), second.write_old_invite("eve")
     second.start()
     second.revoke("eve")
     team.stop()
@@ -39,15 +39,15 @@ def test_an_isolated_node_says_who_lacks_a_revocation(team: Team) -> None:
     wait_until(lambda: all(row.get("host") for row in first.status("cluster/nodes")), DEADLINE)
     team.stop()
     first.start()
-    done = first.run_invite("--revoke", "eve")
+    done = first.users("revoke", "eve")
     assert done.returncode == 0 and "unreachable" in done.stderr and "node1" in done.stderr, done.stderr
 
 
-def test_a_stopped_server_keeps_claimed_names_from_new_users(team: Team, program: Any) -> None:
+def test_a_claim_keeps_its_name_from_new_users(team: Team, program: Any) -> None:
     node, claim = team.add(), ["--host", "docs.example.com"]
     token = succeeds("token", "create", "--key-file", node.state / "agents.key", *claim).strip()
     node.agent(program, token, "http", "wiki-web", 1, *claim).stop()
-    node.stop()
+    wait_until(lambda: not node.status("upstream/endpoints"), DEADLINE)
     done = node.run_invite("wiki")
     assert (done.returncode, done.stdout) == (1, "") and "claim" in done.stderr
 

@@ -10,7 +10,7 @@ import abilities
 from peer import http1
 from programs import BIN, address_of
 from support.api import admin_of
-from support.domain import DEADLINE, Laptop, Site, succeeds
+from support.domain import DEADLINE, Laptop, Site, piko, succeeds
 
 CONFINEMENT = (Path(__file__).parents[2] / "packaging/debian/sshd.conf").read_text()
 
@@ -54,7 +54,7 @@ def test_a_revoked_user_is_told_so(site, laptop):
     token = site.invite("eve")
     assert laptop.log_in(site, token).returncode == 0
     running = laptop.share("http", "eve", 1)
-    succeeds("server", "invite", "--revoke", "eve", "--server.state-dir", site.state)
+    succeeds("users", "revoke", "eve", *site.control)
     for said in refusal(running), refusal(laptop.start("http", 1)), refusal_of_forward(laptop, "eve"), laptop.log_in(site, token).stderr:
         assert "is revoked" in said and "piko users invite" in said
     # Only the holder of the real token learns it.
@@ -88,8 +88,8 @@ def invite_by_key(site, tmp_path):
     def invite(key, configuration=CONFINEMENT, then="true"):
         (tmp_path / "sshd_config").write_text(configuration)
         (tmp_path / "sent").write_bytes(key)
-        return subprocess.run(["unshare", "--mount", "sh", "-ec", f'{mounts}; "$@"; {then}', "sh", BIN / "piko", "server", "invite", "bob",
-                               "--ssh-key", "sent", "--server.state-dir", site.state],
+        return subprocess.run(["unshare", "--mount", "sh", "-ec", f'{mounts}; "$@"; {then}', "sh", BIN / "piko", "users", "invite", "bob",
+                               "--ssh-key", "sent", *site.control],
                               cwd=tmp_path, capture_output=True, text=True, timeout=DEADLINE)
     return invite
 
@@ -112,15 +112,23 @@ def test_keys_of_openssh_and_putty_are_installed(invite_by_key, tmp_path):
 
 def test_revoking_removes_the_key_even_of_a_user_who_has_ended(invite_by_key, site, tmp_path):
     key = new_key(tmp_path / "key", "ed25519")
-    revoke = f'"$1" server invite --revoke bob --server.state-dir {site.state}; test ! -s /var/lib/piko-ssh/authorized_keys'
+    revoke = f'"$1" users revoke bob --server.control-socket {site.control[1]}; test ! -s /var/lib/piko-ssh/authorized_keys'
     remote = admin_of(site)
     for before in "true", f'PIKO_ADMIN_KEY={remote.credential} "$1" users revoke bob --server.url {remote.url}':
         done = invite_by_key(key, then=f"{before}; {revoke}")
-        assert done.returncode == 0 and "The SSH key is removed" in done.stdout, done.stderr
+        assert done.returncode == 0 and "The SSH key is removed" in done.stderr, done.stderr
     assert "bob had an SSH key" in done.stderr
-    local = f'"$1" users revoke bob --server.control-socket {site.control[1]}'
-    done = invite_by_key(key, then=f"{local}; test ! -s /var/lib/piko-ssh/authorized_keys")
-    assert done.returncode == 0 and "The SSH key is removed" in done.stderr, done.stderr
+    # With the key gone, nothing is left to revoke.
+    assert invite_by_key(key, then=f"{revoke}; {revoke}").returncode == 1
+
+
+def test_only_a_node_installs_a_key(site, tmp_path):
+    remote = admin_of(site)
+    words = ["users", "invite", "far", "--ssh-key", tmp_path / "key.pub", "--server.url", remote.url]
+    done = piko(*words, environment={"PIKO_ADMIN_KEY": remote.credential})
+    assert done.returncode == 1 and "run it there as root" in done.stderr
+    remote("POST", "users/far/ssh-invites", {}, status=403)
+    assert "far" not in remote.names("users")
 
 
 def test_the_command_names_a_port_where_sshd_confines_the_user(invite_by_key, tmp_path):

@@ -191,6 +191,5 @@ def test_a_stopped_server_gives_no_user_the_reach_to_an_ended_fleet():
         world.grant_reach(0, ["acme-*"])
         world.check()
         world.changes.end(node, world.model.owners[0])
-        world.stop(node)
-        done = piko("server", "invite", "acme", "--server.state-dir", node.state)
+        done = piko("users", "invite", "acme", *node.control)
         assert done.returncode == 1 and "has reach" in done.stderr

@@ -37,7 +37,7 @@ def test_many_users_cost_a_request_nothing(team: Team, program: Any, service: An
     few, times, count = min(nanoseconds_per_request() for _ in range(7)), [], int(os.environ.get("PIKO_USERS", "10000"))
     for number in range(count):
         start, name = time.monotonic(), f"user{number}"
-        last = node.ask(command="invite", folder=str(node.state.resolve()), name=name, id=f"{name}-1", hosts=[f"{name}.test"])["token"]
+        last = node.ask(command="api", method="POST", target=f"/api/v1/users/{name}/invites", body={"hosts": [f"{name}.test"]})["body"]["token"]
         times.append(time.monotonic() - start)
     many, start = min(nanoseconds_per_request() for _ in range(7)), time.monotonic()
     second = team.add(*flags)

@@ -69,8 +69,8 @@ def test_a_revocation_at_any_node_ends_all_that_the_user_has(nodes: list[Member]
     assert is_served(public_port)
     with open_stream(first, amy, "amy-db") as bystander:
         start = time.monotonic()
-        done = third.run_invite("--revoke", "eve")
-        assert done.returncode == 0 and all(f"node{number} (" in done.stderr for number in range(3)), done.stderr
+        done = third.users("revoke", "eve", "--output", "table")
+        assert done.returncode == 0 and all(f"node{number} (" in done.stdout for number in range(3)), done.stderr
         for node in nodes:
             wait_until(lambda node=node: not {"eve", "eve-db"} & {*node.status("upstream/endpoints"), *node.claims().values()}, PROMISE)
         assert_ended(streams, start)
@@ -156,11 +156,10 @@ def test_overlaps_are_refused_in_both_directions(nodes: list[Member], program: A
         ("lee --host kim.example.com", "user kim"),
         ("lee --host docs.example.com", "a route"),
         ("lee --host kim.localhost", "the server"),
-        ("--revoke lee", "has no invite"),
     ]:
         done = second.run_invite(*words.split())
         assert (done.returncode, done.stdout) == (1, "") and reason in done.stderr, (words, done.stderr)
-    assert second.run_invite("list").returncode == 2
+    assert second.run_invite("list").returncode == 1
     rival = second.agent(program, second.invite("lee", "--host", "*"), "http", "lee", 1, "--host", "kim.example.com", wait="connect failed")
     assert "cannot claim" in rival.log
 
@@ -186,50 +185,21 @@ def test_a_line_in_one_nodes_list_lasts_while_it_is_listed(nodes: list[Member]) 
         wait_until(lambda expected=is_admitted: all(node.admits(invite, "joe") == expected for node in nodes), DEADLINE, every=0.2)
 
 
-def test_a_line_lasts_while_a_stopped_node_lists_it(team: Team) -> None:
-    first, second = team.add(), team.add()
-    invite = first.invite("joe")
-
-    def write(node: Member, text: str) -> None:
-        (node.state / "edited").write_text(text)
-        (node.state / "edited").replace(node.state / "revoked.yaml")
-
-    def wait_copied(node: Member, name: str) -> None:
-        wait_until(lambda: f'"{name}"  # from' in (node.state / "revoked.yaml").read_text(), DEADLINE, every=0.1)
-
-    write(first, "- sub: joe\n")
-    wait_copied(second, "joe")
-    write(second, "- sub: joe\n- sub: other\n")
-    wait_copied(first, "other")
-    team.nodes.pop().stop()
-    write(first, "[]\n")
-    wait_copied(first, "joe")
-    assert not first.admits(invite, "joe")
-    write(first, "- sub: joe  # withdraw\n")
-    wait_until(lambda: first.admits(invite, "joe"), DEADLINE, every=0.2)
-
-
-def test_a_stopped_server_imports_changes_and_lost_state_admits_nobody(team: Team, tmp_path: Path) -> None:
+def test_lost_state_admits_nobody(team: Team, tmp_path: Path) -> None:
     (tmp_path / "key").write_text(SECRET)
     node = team.add(*(f"--{port}.auth.hmac-secret-key-file={tmp_path / 'key'}" for port in ("proxy", "upstream")))
-    ada, eve = node.invite("ada"), node.invite("eve")
+    ada = node.invite("ada")
     # The ports have one key, and the halves still differ.
     assert (
         not node.admits(ada.split("~")[1], "ada")
         and node.get("ada", headers=[("Authorization", f"Bearer {ada.split('~')[0]}")]).status == 401
     )
     node.stop()
-    node.revoke("eve")
-    later, old = node.invite("eve"), node.invite("old")
-    node.start()
-    assert [node.admits(*one) for one in ((ada, "ada"), (eve, "eve"), (later, "eve"), (old, "old"))] == [True, False, True, True]
-    node.revoke("old")
-    node.stop()
     shutil.rmtree(node.state)
     node.flags += ["--cluster.join", f"127.0.0.1:{free_port()}", "--cluster.abort-if-join-fails=false", "--cluster.ready-timeout", "1s"]
     node.start()
     node.server.expected_errors.append("join|records")
-    assert not node.admits(ada, "ada") and not node.admits(old, "old")
+    assert not node.admits(ada, "ada")
 
 
 def test_check_and_the_server_keep_users_names_from_tenants(team: Team, program: Any, service: Any, tmp_path: Path) -> None:

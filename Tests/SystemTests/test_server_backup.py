@@ -52,8 +52,8 @@ class Machine:
 
     def invite(self, *words):
         """Returns the agent's half of the invite."""
-        printed = succeeds("server", "invite", *words, "--server.state-dir", self.state).split()
-        return printed[4].split("~")[0] if "--token" in printed else None
+        printed = succeeds("users", "invite", *words, *self.control).split()
+        return printed[4].split("~")[0]
 
     def destroy(self):
         self.server.kill()
@@ -101,7 +101,7 @@ def test_users_devices_guards_and_certificates_survive_the_loss_of_the_machine(s
     old.start("--domain", DOMAIN, "--config.path", old.file("server.yaml", settings), *LOCAL)
     issued(old.server, DOMAIN)
     ada, eve = old.invite("ada", "--host", "shop.test"), old.invite("eve")
-    old.invite("--revoke", "eve")
+    succeeds("users", "revoke", "eve", *old.control)
     old.file("server.yaml", {**settings, "endpoints": [{"match": "ada-private", "access": {"allow": ["192.0.2.0/24"]}}]})
     succeeds("server", "reload", *old.control)
     (tmp_path / "enrol").write_text(succeeds("fleet", "key", "--key-file", old.folder / "fleet.key", "--prefix", "pump"))

@@ -179,7 +179,7 @@ def test_revoking_ends_old_invites_and_survives_a_restart(new_site, laptop, cann
     old, kept = [own.invite("ada"), own.invite("ada")], own.invite("bob")
     assert laptop.log_in(own, old[0]).returncode == 0
     laptop.share("http", "ada", canned(page())[0])
-    assert "2 invites" in succeeds("server", "invite", "--revoke", "ada", "--server.state-dir", own.state)
+    succeeds("users", "revoke", "ada", *own.control)
     wait_until(lambda: own.get("ada").status == 502, DEADLINE, "the tunnel's end")
     own.stop()
     own.start()
@@ -207,7 +207,7 @@ def test_a_lost_list_of_revocations_is_not_replaced_by_an_empty_one(new_site, tm
 def test_invites_and_revocations_follow_a_new_state_folder(new_site, laptop, tmp_path):
     own, config = new_site(), tmp_path / "server.yaml"
     ada, bob, eve = (own.invite(name) for name in ("ada", "bob", "eve"))
-    succeeds("server", "invite", "--revoke", "bob", "--server.state-dir", own.state)
+    succeeds("users", "revoke", "bob", *own.control)
     own.stop()
     place = own.flags.index("--server.state-dir")
     own.flags[place:place + 2] = ["--config.path", config]
@@ -221,7 +221,7 @@ def test_invites_and_revocations_follow_a_new_state_folder(new_site, laptop, tmp
     assert move(tmp_path / "new").returncode == 0
     assert laptop.log_in(own, ada).returncode == 0 and "refused the token" in laptop.log_in(own, bob).stderr
     wait_until((tmp_path / "new/invite-terms").exists, DEADLINE, own.server.tail)
-    succeeds("server", "invite", "--revoke", "eve", "--server.state-dir", tmp_path / "new")
+    (tmp_path / "new/revoked.yaml").write_text("- sub: eve\n")
     wait_until(lambda: "refused the token" in laptop.log_in(own, eve).stderr, DEADLINE, own.server.tail)
     # The old folder's list would admit her again.
     assert "revoked tokens would work again" in move(own.state).stderr
@@ -285,7 +285,7 @@ def test_logins_are_private_and_can_be_removed(site, invited):
 
 
 def test_mistakes_say_what_to_do(site, laptop, canned, tmp_path):
-    invite = ["server", "invite", "--server.state-dir", site.state]
+    invite = ["users", "invite", *site.control]
     (tmp_path / "key.pub").write_text('command="sh" ssh-ed25519 AAAA' + "A" * 64)
     for words, status, advice in [
         (["server", "check", "--domain", "localhost"], 1, "--acme.accept-terms"),
@@ -294,9 +294,9 @@ def test_mistakes_say_what_to_do(site, laptop, canned, tmp_path):
         (["server", "check", "--domain", "localhost", *own_certificate(), "--cluster.join", "127.0.0.1"], 1, "secret_key_files"),
         (["server", "--domain", "localhost", *own_certificate(), "--proxy.bind-addr", "127.0.0.1:0"], 1, "needs a fixed port"),
         (["server", "--domain", "localhost", *own_certificate(), "--server.state-dir", "/dev/null/x"], 1, "--server.state-dir"),
-        (["server", "invite", "ada", "--server.state-dir", tmp_path], 1, "piko server --domain"),
-        ([*invite, "ada-b"], 2, "lower-case letters"), ([*invite, "forward"], 2, "reserved"),
-        ([*invite, "--revoke", "nobody"], 1, "has no invite"), ([*invite, "ada", "--ssh-key", tmp_path / "key.pub"], 1, "public SSH key"),
+        (["server", "invite", "ada"], 2, "piko users invite"),
+        ([*invite, "ada-b"], 1, "lower-case letters"), ([*invite, "forward"], 1, "reserved"),
+        (["users", "revoke", "nobody", *site.control], 1, "no user"), ([*invite, "ada", "--ssh-key", tmp_path / "key.pub"], 1, "public SSH key"),
         (["login", site.url, "--token", "x"], 1, "--ca FILE"),
         (["login", site.url, "--ca", certificate() / "cert"], 1, "needs a token"),
         (["login", f"http://127.0.0.1:{free_port()}"], 1, "firewall"),

@@ -88,16 +88,13 @@ def test_apply_warns_of_a_removed_guard_and_asks_nothing(joined):
     assert done.returncode == 0 and "admin.auth: is removed" in done.stderr, done
 
 
-@pytest.mark.parametrize("name", ["invites", "revoked.yaml"])
-def test_a_move_takes_no_unreadable_file_for_a_missing_one(machines, name):
-    node = machines["a"]
+def test_a_move_takes_no_unreadable_file_for_a_missing_one(machines):
+    node, name = machines["a"], "revoked.yaml"
     old, new = node.state, machines.folder / "new"
     new.mkdir(0o700)
     (new / "revoked.yaml").write_text("[]")
     # A reload can move only a folder that the file names.
     node.start(None, join="a", is_folder_in_file=True).wait_ready()
-    if (old / name).is_dir():
-        (old / name).rmdir()
     (old / name).unlink(missing_ok=True)
     (old / name).symlink_to(name)
     node.config.write_text(node.config.read_text().replace(str(old), str(new)))

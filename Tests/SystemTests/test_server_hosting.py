@@ -95,7 +95,7 @@ def test_a_domain_behind_a_proxy_that_ends_tls(program, service, tmp_path):
         assert piko("server", "check", *state, *words).returncode == 1, flags
     local = ["--admin.bind-addr=127.0.0.1:0", "--cluster.gossip.bind-addr=127.0.0.1:0", f"--server.control-socket={tmp_path}/s"]
     program("server", "--domain", DOMAIN, *state, *needed, *local, "--server.workers=1").wait_log("server ready")
-    *words, invite = succeeds("server", "invite", "ada", *state).split()
+    *words, invite = succeeds("users", "invite", "ada", local[-1]).split()
     assert words == ["piko", "login", f"https://{DOMAIN}", "--token"]
     connect = ["--connect.url", f"http://127.0.0.1:{upstream}", "--connect.token", invite.split("~")[0]]
     program("agent", "http", "ada", service().port, *connect).wait_log("^connected")

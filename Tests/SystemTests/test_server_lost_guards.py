@@ -122,9 +122,8 @@ def test_a_cluster_without_rules_heals(site):
     assert first.get("wiki").status == CLOSED and set(first.state.glob("shared.yaml.lost-*")) == copies
 
 
-def test_a_server_with_only_users_limits_and_revocations_stays_open(site):
+def test_a_server_with_only_users_and_limits_stays_open(site):
     site.node.invite("eve", "--max-endpoints", 2)
-    site.node.revoke("eve")
     spoil(site.node, lambda: applied(site.node, {"endpoints": [{"match": "wiki", "max_request_rate": 100}]}))
     assert site.launch() and site.node.get("other").status == NO_AGENT and not (site.node.state / MARK).exists()
     site.wait_problem("shared.yaml was replaced")

@@ -55,8 +55,6 @@ def test_a_ready_node_grants_claims_while_its_peers_are_gone(joined, program, se
 def test_a_move_fails_rather_than_leave_a_file_behind(new_site, shortage, monkeypatch, tmp_path):
     site, config, new = new_site(), tmp_path / "server.yaml", tmp_path / "new"
     site.stop()
-    # Only a stopped server keeps an invite in a file.
-    site.invite("ada")
     place = site.flags.index("--server.state-dir")
     site.flags[place:place + 2] = ["--config.path", config]
     config.write_text(json.dumps({"server": {"state_dir": str(site.state)}}))
@@ -65,10 +63,9 @@ def test_a_move_fails_rather_than_leave_a_file_behind(new_site, shortage, monkey
             patch.setitem(ENVIRONMENT, name, value)
         site.start()
     site.server.expected_errors.append(".")
-    (invite,) = site.state.glob("invites/*")
-    files = [invite, *(site.state / name for name in ("revoked.yaml", "agents.key", "clients.key"))]
+    files = [site.state / name for name in ("revoked.yaml", "agents.key", "clients.key")]
     config.write_text(json.dumps({"server": {"state_dir": str(new)}}))
-    for call in f"opendir {invite.parent}", *(f"open {file}" for file in files):
+    for call in (f"open {file}" for file in files):
         with shortage.of(call, times=LASTING):
             done = piko("server", "reload", *site.control)
         assert done.returncode == 1 and "cannot copy" in done.stderr, (call, done)

@@ -301,22 +301,6 @@ def test_a_key_that_is_made_anew_is_reported(new_site):
     assert [file.name.split(".lost-")[0] for file in site.state.glob("*.lost-*")] == ["agents.key"]
 
 
-def test_a_cut_record_of_invites_is_not_taken_for_whole(new_site):
-    site = new_site()
-    # Only invites of the old kind have such a file.
-    site.stop()
-    site.invite("ada")
-    site.invite("ada")
-    record = site.state / "invites" / "ada"
-    first = record.read_text().split()[0]
-    record.write_bytes(record.read_bytes()[:-4])
-    for flags in ([], ["--revoke"]):
-        words = [BIN / "piko", "server", "invite", "ada", "--server.state-dir", site.state, *flags]
-        done = subprocess.run(words, capture_output=True, text=True, check=False)
-        assert done.returncode == 1 and "- sub: ada" in done.stderr
-    assert first in (site.state / "revoked.yaml").read_text()
-
-
 def test_a_mistake_at_the_start_is_a_problem_until_it_is_fixed(new_node):
     node = new_node(config="proxy:\n  auth:\n    hmac_secret_key: ${NOT_SET_ANYWHERE}\n", arguments=["--config.expand-env"])
     node.expected_errors.append("a security setting is empty")

@@ -61,7 +61,7 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
         name = f"user{len(valid)}"
         valid.append(site.invite(name))
         revoked.append(site.invite(f"former{name}"))
-        succeeds("server", "invite", "--revoke", f"former{name}", "--server.state-dir", site.state)
+        succeeds("users", "revoke", f"former{name}", *site.control)
         wait_until(lambda: log_in(revoked[-1]) != 0, 20 * SLOW, "the revocation", every=0.2)
 
     def log_in(token):
@@ -95,5 +95,5 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
         assert_nothing_is_lost()
     # Revoking by name needs the records of the invites, whichever build wrote them.
     for number in range(1, len(valid)):
-        succeeds("server", "invite", "--revoke", f"user{number}", "--server.state-dir", site.state)
+        succeeds("users", "revoke", f"user{number}", *site.control)
     wait_until(lambda: all(log_in(token) != 0 for token in valid[1:]), 20 * SLOW, "the revocations", every=0.2)

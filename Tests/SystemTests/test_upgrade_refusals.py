@@ -153,8 +153,7 @@ def test_a_command_changes_nothing_at_an_old_server(machines, old, tmp_path):
             assert_refused(piko(*line.split(), *way, environment=environment), both)
     for line in "drain", "reload", "new-keys --yes", f"apply {tmp_path}/shared.yaml":
         assert_refused(node.run("server", *line.split()), both)
-    assert_refused(piko("server", "invite", "ada", "--server.state-dir", node.state), both)
-    assert node.status("records")["digest"] == digest and not list(node.state.glob("invites/*"))
+    assert node.status("records")["digest"] == digest
     node.wait_guarded()
 
     assert "private" in rules(node)
@@ -179,7 +178,6 @@ def test_a_folder_that_is_too_new_stays_untouched(machines):
     server = node.launch(RIGHT, join="a").server
     assert server.wait() != 0 and needs in server.log, server.tail()
     assert_refused(piko("server", "check", *server.arguments[2:]), needs)
-    assert_refused(piko("server", "invite", "ada", "--server.state-dir", node.state), needs)
     assert contents(node.state) == before
 
     # A rollback from the next release meets this one.

@@ -48,7 +48,7 @@ def demand_user(bench: Bench, state: Path) -> str:
     """Closes Ada's endpoints to anonymous visitors, and returns Bob's credential for them."""
     control = ["--server.control-socket", str(state.with_suffix(".sock"))]
     subprocess.run([bench.binaries / "piko", "rules", "add", "ada-*", "--require-token", *control], check=True, capture_output=True)
-    words = printed_words(bench, "invite", "bob", "--reach", "ada-*", "--server.state-dir", state)
+    words = printed_words(bench, "users", "invite", "bob", "--reach", "ada-*", *control)
     return "Bearer " + words[words.index("--token") + 1].partition("~")[2]
 
 

@@ -44,9 +44,9 @@ def hosts(user: str) -> list[str]:
 
 
 def printed_words(bench: Bench, *words: object) -> list[str]:
-    done = subprocess.run([str(word) for word in (bench.binaries / "piko", "server", *words)], capture_output=True, text=True)
+    done = subprocess.run([str(word) for word in (bench.binaries / "piko", *words)], capture_output=True, text=True)
     if done.returncode != 0:
-        raise Failure(f"piko server {words[0]}: {done.stderr}")
+        raise Failure(f"piko {words[0]} {words[1]}: {done.stderr}")
     return shlex.split(next(line for line in done.stdout.splitlines() if "--token" in line))
 
 
@@ -96,7 +96,7 @@ class Deployment:
         return node
 
     def start_agent(self, bench: Bench, user: str, state: Path, url: str, **keys: object) -> Program:
-        words = printed_words(bench, "invite", user, "--server.state-dir", state)
+        words = printed_words(bench, "users", "invite", user, "--server.control-socket", state.with_suffix(".sock"))
         tls = {"root_cas": str(peer_tls.make_certificate(bench.folder)), "server_name": DOMAIN}
         config = {
             "connect": {"url": url, "token": words[words.index("--token") + 1].partition("~")[0], "tls": tls},
@@ -128,7 +128,7 @@ class Deployment:
         with server.entered():
             first, state, port = self.start_first_node(bench, *words)
             control = ["--server.control-socket", state.with_suffix(".sock")]
-            join = printed_words(bench, "invite-node", "--address", f"{server.address}:{free_port()}", *control)[2:]
+            join = printed_words(bench, "server", "invite-node", "--address", f"{server.address}:{free_port()}", *control)[2:]
         with node.entered():
             second = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", node.address)
         return {"server": first, "node": second}, state, port

@@ -100,7 +100,7 @@ class FarNodes(Deployment):
         flags = ["--domain", DOMAIN, f"--proxy.bind-addr=:{port}", f"--proxy.tls.cert={certificate}", f"--proxy.tls.key={certificate}"]
         roles = {"server": self.start_node(bench, state, *flags)}
         control = ["--server.control-socket", state.with_suffix(".sock")]
-        join = printed_words(bench, "invite-node", "--address", path.server.address, *control)[2:]
+        join = printed_words(bench, "server", "invite-node", "--address", path.server.address, *control)[2:]
         with path.agent.entered():
             state = bench.folder / f"state-{bench.started}"
             roles["node"] = self.start_node(bench, state, *join, "--address", path.agent.address)

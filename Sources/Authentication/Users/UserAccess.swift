@@ -65,7 +65,7 @@ public enum UserUpdate: Equatable, Sendable {
     case begin, end
     case user(UserAccess)
     case gone(UInt64)
-    /// True while the node can't know which self-contained invites are revoked.
+    /// Whether a token that looks like an invite needs its record, whichever key has signed it.
     case holdsOldInvites(Bool)
     /// The first word of devices' names.
     case fleet(String, isPresent: Bool)

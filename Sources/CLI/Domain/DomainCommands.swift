@@ -3,7 +3,7 @@
 import PikoConfig
 import PikoServerSettings
 
-/// `piko server setup` and `piko server invite`.
+/// `piko server setup`.
 enum DomainCommands {
     static let setup: CommandSpec = {
         var spec = CommandSpec(
@@ -28,17 +28,4 @@ enum DomainCommands {
         ]
         return spec
     }()
-
-    static let invite = CommandSpec(
-        name: "invite", summary: "Invite a user by SSH key, or while the server is stopped.",
-        details: """
-            Invites the user NAME, as piko users invite does. This command also takes an SSH key, and works while the server is stopped. \
-            Run it on a node, as root or as the server's user.
-            """,
-        command: .serverInvite, arguments: [ArgumentSpec(name: "NAME", help: "The user: lower-case letters and digits.")],
-        flags: InviteConfig.keys.map(FlagSpec.init),
-        examples: [
-            ExampleSpec("piko server invite ada --ssh-key ada.pub", "Let ada use ssh -R, without installing Piko:"),
-            ExampleSpec("piko server invite --revoke ada", "Revoke her access while the server is stopped:"),
-        ])
 }

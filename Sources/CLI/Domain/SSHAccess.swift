@@ -1,4 +1,4 @@
-// `piko server invite --ssh-key`. The system's sshd forwards one loopback port to the user's machine, and runs our agent for that port
+// `piko users invite --ssh-key`. The system's sshd forwards one loopback port to the user's machine, and runs our agent for that port
 // as the key's forced command. Root owns all files here, so a session can't change them.
 
 internal import PikoAuthentication
@@ -132,12 +132,9 @@ struct SSHAccess {
         return port
     }
 
-    /// Removes the keys and tokens of these invites from this machine. Returns whether there were any.
+    /// Removes the keys and tokens of these invites from this machine. It needs root. Returns whether there were any.
     static func remove(ids: [String]) throws(CommandFailure) -> Bool {
         guard !ids.isEmpty, let group = FileAccess.group(ofUser: SSHRules.user), !FileAccess.isMissing(keysFile) else { return false }
-        guard ProgramEnvironment.userIdentifier == 0 else {
-            throw CommandFailure("piko: the tokens are revoked, but the user's SSH key is still installed; repeat this command as root")
-        }
         return try FileAccess.locking(folder) { () throws(CommandFailure) in
             let (files, all) = (ids.filter { !$0.contains("/") }.map(tokenFile), try lines())
             let kept = all.filter { line in !files.contains { line.contains(" \($0) ") } }

@@ -62,6 +62,7 @@ struct ManageCommand {
         case _ where command.verb == "events": return try EventsCommand.run(command)
         case "rules": return try RuleCommands.run(command)
         case "fleet": return try FleetCommands.run(command)
+        case "token": return try TokenRevocation.run(command)
         case "users": return try UserCommands.run(command)
         case "nodes": return try NodeCommands.run(command)
         case "tenants": return try TenantCommands.run(command)

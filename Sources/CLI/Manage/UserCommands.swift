@@ -27,10 +27,11 @@ enum UserCommands {
                 ExampleSpec("piko users show ada", "Show ada:")),
             ManageCommand.spec(
                 "invite", "Invite a user, or renew an invite.",
-                "Prints a piko login command. Earlier invites and grants stay. For a user with only ssh, see piko server invite.",
+                "Prints a piko login command. Earlier invites and grants stay. With --ssh-key, it prints an ssh command instead.",
                 arguments: user,
-                flags: [ManageCommand.expires("invite", "8760h")] + settings, output: InviteLine.flag,
+                flags: [ManageCommand.expires("invite", "8760h")] + settings + [SSHInviteCommand.flag], output: InviteLine.flag,
                 ExampleSpec("piko users invite ada", "Invite ada for a year:"),
+                ExampleSpec("piko users invite eve --ssh-key eve.pub", "Let eve use ssh -R, without installing Piko:"),
                 ExampleSpec("piko users invite home --expires 0 --output env > agent.env", "Make a login for a container:")),
             ManageCommand.spec(
                 "put", "Add or change a user, in a script that runs again and again.",
@@ -63,7 +64,10 @@ enum UserCommands {
                 ExampleSpec("piko users reset ada", "After her laptop was stolen:")),
             ManageCommand.spec(
                 "revoke", "Revoke a user's access permanently.",
-                "Ends its invites, logins and connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
+                """
+                Ends its invites, logins and connections, and frees its hosts and ports. As root on a node, it also removes the user's SSH \
+                key there, even if the user was revoked earlier.
+                """,
                 arguments: user, ExampleSpec("piko users revoke ada", "Revoke ada:")),
         ])
 
@@ -90,10 +94,13 @@ enum UserCommands {
     }
 
     private static func revoke(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
-        let status = command.print(try command.client.call(.delete, path), saying: "Revoked \(command.name).")
+        let name = command.name
+        if isRootOnNode(command), try command.client.find(path) == nil, try SSHAccess.remove(ids: try endedSSHInvites(command)) {
+            return command.print(secret: nil, of: .object([]), "\(name) was revoked earlier. The SSH key is removed.")
+        }
+        let status = command.print(try command.client.call(.delete, path), saying: "Revoked \(name).")
         if try leavesSSHKey(command) {
-            let name = command.name
-            Output.complain("\(name) had an SSH key. To remove it, run piko server invite --revoke \(name) as root on its node.\n")
+            Output.complain("\(name) had an SSH key. To remove it, run piko users revoke \(name) as root on its node.\n")
         }
         return status
     }
@@ -107,15 +114,20 @@ enum UserCommands {
 
     /// Removes the SSH keys of ended invites, if it runs as root on their node. Returns whether one may be left.
     private static func leavesSSHKey(_ command: ManageCommand) throws(CommandFailure) -> Bool {
-        let client = command.client
-        let mark = command.name + InviteOrder.sshMark
-        let revoked = try client.list("revocations", [("search", mark)]).map { RevocationDocument($0) }
-        let ids = revoked.filter { $0.tenant == nil }.compactMap(\.id).filter { $0.hasPrefix(mark) }
-        if client.isLocal, ProgramEnvironment.userIdentifier == 0, try SSHAccess.remove(ids: ids) {
+        let ids = try endedSSHInvites(command)
+        if isRootOnNode(command), try SSHAccess.remove(ids: ids) {
             Output.complain("The SSH key is removed.\n")
             return false
         }
         return !ids.isEmpty
+    }
+
+    private static func isRootOnNode(_ command: ManageCommand) -> Bool { command.client.isLocal && ProgramEnvironment.userIdentifier == 0 }
+
+    private static func endedSSHInvites(_ command: ManageCommand) throws(CommandFailure) -> [String] {
+        let mark = command.name + InviteOrder.sshMark
+        let revoked = try command.client.list("revocations", [("search", mark)]).map { RevocationDocument($0) }
+        return revoked.filter { $0.tenant == nil }.compactMap(\.id).filter { $0.hasPrefix(mark) }
     }
 
     /// Suspends or resumes a user or a tenant.
@@ -131,6 +143,7 @@ enum UserCommands {
         var request = UserSettings()
         request.change = try command.request(UserChange.self)
         request.lifetime = try command.lifetime()
+        if let file = command.text(SSHInviteCommand.flag.name)?.string { return try SSHInviteCommand.run(command, keyFile: file, request) }
         let answer = try command.client.call(.post, path + "/invites", request.json)
         let validity = ManageCommand.validity(InviteDocument(answer).expires)
         return try printInvite(answer, command, saying: "Invited \(command.name) \(validity).")

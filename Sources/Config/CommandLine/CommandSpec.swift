@@ -20,8 +20,6 @@ public enum Command: Equatable, Sendable {
     case serverDisconnect
     /// `piko server setup`
     case serverSetup
-    /// `piko server invite NAME`
-    case serverInvite
     case serverInviteNode, serverJoin, serverApply, serverNewKeys, serverRecordsKey, serverBackup, serverRestore
     /// `piko users …`, `piko tenants …`, `piko server admin-key` and `piko server ui`
     case manage

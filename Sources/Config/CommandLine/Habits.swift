@@ -19,6 +19,7 @@ enum Habits {
         "piko uninstall": "to remove a share, use piko service remove",
         "piko nodes add": "use piko server invite-node",
         "piko server add": "use piko users invite for a user, or piko server invite-node for a node",
+        "piko server invite": "use piko users invite NAME, which also takes --ssh-key, or piko users revoke NAME",
         "piko server workers": "use piko server status workers",
         "piko server start": "piko server starts a server without a further command",
     ]

@@ -1,4 +1,4 @@
-// The files that a server with a domain keeps in its state folder. The server creates them, and `piko server invite` reads them.
+// The files that a server with a domain keeps in its state folder.
 
 public import PikoConfig
 import PikoText
@@ -22,11 +22,9 @@ public struct DomainFiles: Sendable {
     var clientKey: String { folder + "/clients.key" }
     public static let revocationsName = "revoked.yaml"
     var revocations: String { "\(folder)/\(Self.revocationsName)" }
-    /// Holds the server's `InviteTerms`.
+    /// Holds the server's `InviteTerms`. It also shows that the folder belongs to a server with a domain.
     public static let termsName = "invite-terms"
     public var terms: String { "\(folder)/\(Self.termsName)" }
-    /// Has one file for each invited name, with the IDs of its tokens.
-    public var invites: String { folder + "/invites" }
 
     /// The files in the state folder that the configuration uses. Empty without a domain.
     public static func used(by config: ServerConfig) -> [(path: String, kind: Kind)] {
@@ -51,7 +49,7 @@ public struct DomainFiles: Sendable {
     }
 }
 
-/// What `piko server invite` needs to know about a server. The server saves it, so that the command needs none of the server's flags.
+/// What goes into a server's invites. The server saves it, so that the next start knows which files it has used.
 public struct InviteTerms: Equatable, Sendable {
     /// How to sign tokens for one port.
     public struct Signing: Equatable, Sendable {
@@ -67,22 +65,17 @@ public struct InviteTerms: Equatable, Sendable {
     public var agents = Signing()
     public var clients = Signing()
     public var revocationFile = ""
-    /// The names whose invite would cover one of the operator's endpoints, with spaces between them.
-    var reservedNames = ""
-    /// Empty if the server has none, or knows no records.
-    public var controlSocket = ""
     /// Empty unless the server has a `LocalCertificate`.
-    private var certificateFile = ""
+    public private(set) var certificateFile = ""
 
     private static let fields: [(name: String, property: Property<InviteTerms, String>)] = [
         ("url", \.url), ("public_url", \.publicURL), ("agents.key_file", \.agents.keyFile), ("agents.issuer", \.agents.issuer),
         ("agents.audience", \.agents.audience), ("clients.key_file", \.clients.keyFile), ("clients.issuer", \.clients.issuer),
-        ("clients.audience", \.clients.audience), ("revoked_tokens_file", \.revocationFile), ("reserved", \.reservedNames),
-        ("control_socket", \.controlSocket), ("certificate_file", \.certificateFile),
+        ("clients.audience", \.clients.audience), ("revoked_tokens_file", \.revocationFile), ("certificate_file", \.certificateFile),
     ]
 
     /// `folder`: the server's working directory.
-    public init(_ config: ServerConfig, folder: String, controlSocket: String = "") {
+    public init(_ config: ServerConfig, folder: String) {
         func absolute(_ path: String) -> String { path.isEmpty || path.hasPrefix("/") ? path : "\(folder)/\(path)" }
         func signing(_ auth: AuthConfig) -> Signing {
             Signing(keyFile: absolute(auth.hmacSecretKeyFile), issuer: auth.issuer, audience: auth.audience)
@@ -96,13 +89,7 @@ public struct InviteTerms: Equatable, Sendable {
         agents = signing(config.upstream.auth)
         clients = signing(config.proxy.auth)
         revocationFile = absolute(config.server.revokedTokensFile)
-        self.controlSocket = absolute(controlSocket)
         certificateFile = absolute(LocalCertificate(of: config)?.file ?? "")
-        // The command reads at most 64 KiB.
-        let used = OperatorEndpoints(config)
-        let words = Set(used.references.keys.compactMap(\.user) + used.guards.keys).filter { !$0.isEmpty }
-        let names = Set(used.authServices.keys).union(words.sorted().prefix(1_024)).filter { $0.utf8.count <= 32 }
-        reservedNames = names.sorted().joined(separator: " ")
     }
 
     /// The command for the invited user.
@@ -118,8 +105,6 @@ public struct InviteTerms: Equatable, Sendable {
         if !certificateFile.isEmpty { fields["ca"] = String(decoding: read(certificateFile) ?? [], as: UTF8.self) }
         return (try? LoginVariable(fields: fields))?.line
     }
-
-    public func reserves(_ name: String) -> Bool { reservedNames.split(separator: " ").contains { $0 == name } }
 
     /// Skips lines that it does not know.
     public init(text: String) {

@@ -6,7 +6,6 @@
 
 public import PikoConfig
 internal import PikoMigrations
-import Synchronization
 
 /// A token, or all tokens of a subject, that are not accepted any more.
 public struct Revocation: Hashable, Sendable {
@@ -50,12 +49,7 @@ public enum RevocationFile {
         } catch {
             throw ConfigError("\(error)")
         }
-        return try parseAgain(ConfigFile(name: path, bytes: bytes))
-    }
-
-    /// Like `parse`, but quick if the file has at most grown since the last call.
-    public static func parseAgain(_ file: ConfigFile) throws(ConfigError) -> [Revocation]? {
-        try RevocationMemo.shared.withLock { memo throws(ConfigError) in try memo.parse(file) }
+        return try parse(ConfigFile(name: path, bytes: bytes))
     }
 
     /// The entries of a file that was read; nil if it is blank.

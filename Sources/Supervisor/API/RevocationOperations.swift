@@ -26,6 +26,10 @@ protocol AgentDirectory {
     func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void)
 }
 
+extension RevocationRequest {
+    var entry: Revocation { Revocation(id == nil ? .subject : .id, id ?? subject ?? "", tenant: tenant == Self.allTenants ? "" : tenant) }
+}
+
 struct RevocationOperations: OperationSource {
     let store: any RevocationStore
     let hasTenant: (String) -> Bool
@@ -58,7 +62,8 @@ struct RevocationOperations: OperationSource {
 
     private func revoke(_ call: Call<RevocationRequest, RevocationDocument>) throws {
         let request = call.input
-        let tenant = request.tenant == RevocationRequest.allTenants ? "" : request.tenant
+        let entry = request.entry
+        let tenant = entry.tenant
         // Other nodes may have its file, so only an evident typo is refused.
         let isUnknown = !tenant.isEmpty && !hasTenant(tenant)
         if isUnknown {
@@ -67,7 +72,6 @@ struct RevocationOperations: OperationSource {
                 throw Refusal(.unknown, field: "tenant", "no tenant is called \(tenant); did you mean \(tenant.lowercased())?")
             }
         }
-        let entry = Revocation(request.id == nil ? .subject : .id, request.id ?? request.subject ?? "", tenant: tenant)
         let listed = tokens.tokens(matching: entry)
         try store.revoke(entry) { outcome in
             var line = AuditEntry(values: request.json)

@@ -1,4 +1,4 @@
-// The operations on users, for /api/v1/users and for `piko server invite`.
+// /api/v1/users: the operations on users.
 
 import PikoAuthentication
 import PikoControl
@@ -23,9 +23,6 @@ protocol UserStore {
     func reset(_ order: InviteOrder, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
     func change(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
     func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
-    func isKept(in folder: String) -> Bool
-    /// Waits a little for the other nodes' records, and reads the invites that have just been written to files.
-    func whenCurrent(_ run: @escaping () -> Void)
 }
 
 extension User {
@@ -39,11 +36,10 @@ struct UserOperations: OperationSource {
     var tokenEnd: (UserStatus) -> DateTime? = { _ in nil }
     /// Warnings about the tenants' tokens whose holder has this name.
     var heldTokens: (String) -> [String]? = { _ in nil }
-    /// Reads the keys and invites that have just been written to files, and then calls its argument.
+    /// Reads the keys that sign invites, and then calls its argument.
     var readFiles: (@escaping () -> Void) -> Void = { $0() }
 
     private static let inviting = "user.invite"
-    private static let revoking = "user.revoke"
 
     var operations: [Operation] {
         [
@@ -64,7 +60,7 @@ struct UserOperations: OperationSource {
                 "changeUser", .patch("users/{name}"), audit: "user.change", parameters: [.ifMatch],
                 "Change some settings of a user. It needs no new token.", run: change),
             Operation(
-                "revokeUser", .delete("users/{name}"), audit: Self.revoking, parameters: [.ifMatch],
+                "revokeUser", .delete("users/{name}"), audit: "user.revoke", parameters: [.ifMatch],
                 "Revoke a user permanently. This closes its connections, and frees its hosts and ports.", run: revoke),
             Operation(
                 "createInvite", .post("users/{name}/invites"), audit: Self.inviting, parameters: [.ifMatch],
@@ -73,7 +69,9 @@ struct UserOperations: OperationSource {
             Operation(
                 "resetUser", .post("users/{name}/reset"), audit: "user.reset", parameters: [.ifMatch],
                 "Revoke all of a user's invites, and make a new one. Grants, claims and guards stay.", run: afterFiles(reset)),
-            Operation(command: "invite", audit: Self.inviting, run: serveLocalCommand),
+            Operation(
+                "createSSHInvite", .post("users/{name}/ssh-invites"), for: .controlSocket, audit: Self.inviting,
+                "Make an invite for one endpoint, which an SSH key on this node will use.", run: afterFiles(inviteByKey)),
         ]
     }
 
@@ -220,14 +218,22 @@ struct UserOperations: OperationSource {
 
     private func invite(_ call: Call<UserSettings, InviteDocument>) throws {
         try call.checkConditions(revision: store.user(named: call.name)?.revision)
-        let current = store.user(named: call.name)?.settings.json ?? .null
-        for list in call.input.change.json.allMembers where list.value == .array([]) && !current.items(list.name).isEmpty {
-            throw Refusal(field: list.name, "an invite only adds to this list; empty it with PATCH or piko users change")
-        }
         try issue(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), call.input.change) { invite, warnings, outcome in
             var answer = invite.document
             // Whoever names a revision and grants nothing only renews the invite.
             answer.receipt.warnings = call.isConditional && call.input.change == UserChange() ? oldTokenWarning(call.name) : warnings
+            call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
+        }
+    }
+
+    private func inviteByKey(_ call: Call<UserSettings, SSHInvite>) throws {
+        let order = InviteOrder(for: call.name, lasting: call.input.lifetime.duration, isForSSH: true)
+        try issue(order, call.input.change) { invite, warnings, outcome in
+            var answer = SSHInvite()
+            answer.invite = invite.document
+            answer.agentURL = invite.agentURL
+            answer.publicURL = invite.publicURL
+            answer.receipt.warnings = warnings
             call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
         }
     }
@@ -245,6 +251,10 @@ struct UserOperations: OperationSource {
     private func issue(_ order: InviteOrder, _ grants: UserChange, _ done: @escaping (NewInvite, [String]?, WriteOutcome) -> Void)
         throws(Refusal)
     {
+        let current = store.user(named: order.name)?.settings.json ?? .null
+        for list in grants.json.allMembers where list.value == .array([]) && !current.items(list.name).isEmpty {
+            throw Refusal(field: list.name, "an invite only adds to this list; empty it with PATCH or piko users change")
+        }
         var change = grants
         change.adds = true
         let warnings = store.user(named: order.name).map {
@@ -257,54 +267,6 @@ struct UserOperations: OperationSource {
     private func oldTokenWarning(_ name: String) -> [String]? {
         guard let user = store.user(named: name), let end = tokenEnd(store.status(of: user)) else { return nil }
         return ["the running shares of \(name) still expire at \(end.text), unless \(name) logs in again with this invite"]
-    }
-
-    // MARK: `piko server invite`
-
-    private typealias LocalCall = Call<LocalInviteRequest, LocalInviteAnswer>
-
-    private func serveLocalCommand(_ call: LocalCall) {
-        // The command found this socket in a state folder, but another server may have the path by now.
-        guard store.isKept(in: call.input.folder) else { return call.reply(LocalInviteAnswer(), audit: nil) }
-        store.whenCurrent {
-            do throws(Refusal) {
-                if call.input.revokes == true { try revokeLocally(call) } else { try inviteLocally(call) }
-            } catch {
-                var answer = LocalInviteAnswer()
-                answer.refusal = error.message
-                answer.isUnknown = error.kind == .unknown
-                call.reply(answer, audit: nil)
-            }
-        }
-    }
-
-    private func inviteLocally(_ call: LocalCall) throws(Refusal) {
-        var order = InviteOrder(for: call.input.name, lasting: .zero)
-        order.id = call.input.id ?? ""
-        order.expiry = call.input.expiry
-        guard User.Invite.isValid(id: order.id, of: order.name) else { throw Refusal(.invalid, "the invite's ID is not valid") }
-        let isSuspended = store.user(named: order.name)?.isSuspended == true
-        try issue(order, call.input.change) { invite, warnings, outcome in
-            var answer = LocalInviteAnswer(after: outcome)
-            // The old kind works without its record.
-            if invite.isOldKind { answer.failure = nil }
-            answer.isOldKind = invite.isOldKind
-            answer.token = invite.token
-            answer.isSuspended = isSuspended
-            answer.warnings = warnings
-            var entry = invite.auditEntry(call.input.change.json.updating(fields: ["id": invite.id.json, "expiry": invite.expiry?.json]))
-            entry.object = call.input.name
-            call.reply(answer, audit: entry)
-        }
-    }
-
-    private func revokeLocally(_ call: LocalCall) throws(Refusal) {
-        let invites = store.user(named: call.input.name)?.invites ?? []
-        try store.end(call.input.name) { outcome in
-            var answer = LocalInviteAnswer(after: outcome)
-            answer.endedInvites = invites.map(\.id)
-            call.reply(answer, audit: AuditEntry(action: Self.revoking, object: call.input.name))
-        }
     }
 }
 
@@ -343,14 +305,4 @@ extension NewInvite {
     }
 
     func auditEntry(_ request: JSONValue) -> AuditEntry { AuditEntry(values: request.updating(fields: ["jti": id.json])) }
-}
-
-extension LocalInviteAnswer {
-    fileprivate init(after outcome: WriteOutcome) {
-        self.init()
-        confirmed = outcome.confirmed
-        tooOld = outcome.tooOld
-        unreachable = outcome.unreachable
-        failure = outcome.failure
-    }
 }

@@ -1,5 +1,5 @@
-// Lets the keys, revocations and invites of a server with a domain follow a changed `server.state_dir`. New keys would end every invite,
-// and an empty list of revocations would bring revoked ones back.
+// Lets the keys and the list of revoked tokens of a server with a domain follow a changed `server.state_dir`. New keys would end
+// every invite, and an empty list would bring revoked tokens back.
 
 import PikoConfig
 import PikoReactor
@@ -11,34 +11,22 @@ enum DomainMove {
         let folder = config.server.stateFolder
         guard !former.isEmpty, former != folder else { return }
         let used = DomainFiles.used(by: config).map { (name: $0.path.dropFirst(folder.count), kind: $0.kind) }
-        let (old, new) = (DomainFiles(folder: former), DomainFiles(folder: folder))
         let certificate = LocalCertificate(of: config).map { [$0.keyFile, $0.file].map { $0.dropFirst(folder.count) } } ?? []
         do throws(SystemError) {
-            let invites = try names(in: old.invites).map { "\(old.invites)/\($0)".dropFirst(former.count) }
             var files: [(path: String, bytes: [UInt8])] = []
             // The keys go last, so that a folder which has them has the rest too.
-            for name in invites + certificate + used.map(\.name).reversed() where FileAccess.isMissing(folder + name) {
+            for name in certificate + used.map(\.name).reversed() where FileAccess.isMissing(folder + name) {
                 if FileAccess.isMissing(former + name) { continue }
                 files.append((folder + name, try FileContents.readFile(former + name, bytesMax: RevocationFile.bytesMax)))
             }
             try FileAccess.makeFolders(folder)
             try FileAccess.asOwner(of: folder) { () throws(SystemError) in
-                if !invites.isEmpty { try FileAccess.makeFolders(new.invites) }
                 for (path, bytes) in files { try FileContents.replace(path, with: bytes) }
             }
         } catch {
             throw ConfigError("server.state_dir: cannot copy the server's keys from \(former): \(error)")
         }
         for (name, kind) in used where kind == .revocations { try checkRevocations(of: former + name, areIn: folder + name) }
-    }
-
-    private static func names(in folder: String) throws(SystemError) -> [String] {
-        do throws(SystemError) {
-            return try FileContents.names(in: folder)
-        } catch {
-            if error.isMissingFile { return [] }
-            throw error
-        }
     }
 
     /// The new folder may hold an earlier copy.

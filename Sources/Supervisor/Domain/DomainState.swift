@@ -77,14 +77,15 @@ enum DomainState {
         let files = DomainFiles.used(by: config)
         let keys = files.filter { $0.kind != .revocations }
         let isFirstStart = !keys.isEmpty && keys.allSatisfy { FileAccess.isMissing($0.path) }
-        // If the list goes missing later, an empty one must not bring revoked tokens back.
-        let createsList = isFirstStart || FileAccess.isMissing(DomainFiles(folder: folder).invites)
-        let missing = files.filter { FileAccess.isMissing($0.path) && ($0.kind != .revocations || createsList) }
+        let missing = files.filter { path, kind in
+            guard FileAccess.isMissing(path) else { return false }
+            // If the list goes missing later, an empty one must not bring revoked tokens back.
+            return kind != .revocations || isFirstStart || !wasUsed(path, in: folder)
+        }
         let clusterKey = derivesKeys ? try DomainFiles.clusterKey(of: config, FileContents.readFile) : nil
         do throws(SystemError) {
             try FileAccess.makeFolders(folder)
             guard !missing.isEmpty else { return }
-            // `piko server invite` reads them as the folder's owner.
             try FileAccess.asOwner(of: folder) { () throws(SystemError) in
                 try FileAccess.locking(folder) { () throws(SystemError) in
                     for (path, kind) in missing where FileAccess.isMissing(path) {
@@ -121,7 +122,7 @@ enum DomainState {
     private static func wasUsed(_ path: String, in folder: String) -> Bool {
         guard !folder.isEmpty, let name = path.split(separator: "/").last else { return false }
         let files = DomainFiles(folder: folder)
-        guard let bytes = try? FileContents.readFile(files.terms, bytesMax: 65_536) else { return FileContents.isDirectory(files.invites) }
+        guard let bytes = try? FileContents.readFile(files.terms, bytesMax: 65_536) else { return !FileAccess.isMissing(files.terms) }
         let terms = InviteTerms(text: String(decoding: bytes, as: UTF8.self))
         return [terms.agents.keyFile, terms.clients.keyFile, terms.revocationFile].contains { $0.hasSuffix("/\(name)") }
     }

@@ -1,4 +1,4 @@
-// Invites, changes and ends users, and revokes tokens. `piko server invite` and the API both come here.
+// Invites, changes and ends users, and revokes tokens.
 
 import PikoAuthentication
 import PikoBase
@@ -31,9 +31,11 @@ struct NewInvite {
     /// The user's `piko login` command.
     let line: String
     let expiry: UInt64?
-    let isOldKind: Bool
     var environmentLine: String?
     var warning: String?
+    /// Where agents connect, and where visitors reach the user's first endpoint.
+    var agentURL = ""
+    var publicURL = ""
 }
 
 /// Checks each change against the table of owners, and writes its records.
@@ -44,13 +46,10 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private let lifecycle: Lifecycle
     private let registry: Registry
     private let table: OwnerTable
-    private let files: OwnerFileWatch
+    private let keys: InviteKeys
     private let presence: UserPresence
     private let claimKeeper: ClaimKeeper
     private let ledger: ReferenceLedger
-    /// At most one for each connection of the control socket.
-    private var waiting: [() -> Void] = []
-    private lazy var waitTimer = CallbackTimer(parts.loop) { [unowned self] in for run in exchange(&waiting, with: []) { run() } }
 
     /// How long the endpoints of an ended user may still be in the routing table, in milliseconds.
     private static let lingering: UInt64 = 30_000
@@ -61,27 +60,13 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     ) {
         self.registry = registry
         self.ledger = ledger
-        (self.parts, self.lifecycle, self.table, self.files, self.presence, self.claimKeeper) = (
-            parts, lifecycle, table, files, presence, claimKeeper
+        (self.parts, self.lifecycle, self.table, self.keys, self.presence, self.claimKeeper) = (
+            parts, lifecycle, table, files.keys, presence, claimKeeper
         )
     }
 
     private var config: ServerConfig { lifecycle.setup.config }
     private var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000 }
-
-    func isKept(in folder: String) -> Bool { files.realFolder == folder }
-
-    /// Scripts invite right after a start.
-    func whenCurrent(_ run: @escaping () -> Void) {
-        let prepared = { [files] in files.refresh(then: run) }
-        guard parts.records.progress == .catchingUp else { return prepared() }
-        waiting.append(prepared)
-        if !waitTimer.isScheduled { waitTimer.schedule(after: .seconds(30)) }
-    }
-
-    func recordsStateChanged() {
-        if !waiting.isEmpty, parts.records.progress != .catchingUp { waitTimer.schedule(after: .zero) }
-    }
 
     // MARK: Questions
 
@@ -171,6 +156,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let isNew = self.user(named: order.name) == nil
         if let problem = User.problem(ofName: order.name, isNew: isNew) { throw Refusal(field: "name", problem) }
         guard !config.server.domain.isEmpty else { throw Refusal(.conflict, "users need server.domain; use piko token create instead") }
+        // An invite works only with its record.
+        if let reason = parts.records.whyWritesWouldNotLast { throw Refusal(.conflict, RecordRefusal.wouldNotLast(reason).description) }
         try prepare()
         let known = user(named: order.name)
         let user = known ?? User(id: max(Random.number(), 1), name: order.name, created: now / 1_000)
@@ -187,20 +174,15 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
             throw Refusal(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
         }
         if endsOthers || user.invites.count >= User.Invite.countMax { changes += expired.map { OwnerRecords.forget($0, of: user.id) } }
-        // A record that would not last would end the invite at the next start.
-        let needsOldKind = parts.records.whyWritesWouldNotLast != nil
-        let isOldKind = needsOldKind && change.fitsOldInvite(of: user)
-        let scope = ClaimScope(hosts: user.hosts + (change.hosts ?? []), ports: user.ports + (change.ports ?? []))
-        let terms = files.terms
-        let token = try order.signed(
-            terms, old: isOldKind ? (scope, change.endpointsMax ?? user.endpointsMax) : nil, read: files.inviteFiles.read)
-        try files.note(order, isOldKind: isOldKind)
-        changes.append(OwnerRecords.add(User.Invite(id: order.id, expiry: order.expiry, isOldKind: isOldKind), to: user.id))
-        let invite = NewInvite(
-            id: order.id, token: token.text, line: terms.login(token), expiry: order.expiry, isOldKind: isOldKind,
-            environmentLine: terms.environmentLine(token) { try? files.inviteFiles.read($0, bytesMax: 65_536) },
-            warning: kept.map { "\(user.name) gets the routes and rules that the server has kept for this name (\($0))" })
-        try write(changes, isBestEffort: isOldKind) { done(invite, $0) }
+        let terms = keys.terms
+        let token = try order.signed(terms, read: keys.files.read)
+        changes.append(OwnerRecords.add(User.Invite(id: order.id, expiry: order.expiry, isOldKind: false), to: user.id))
+        var invite = NewInvite(id: order.id, token: token.text, line: terms.login(token), expiry: order.expiry)
+        invite.environmentLine = terms.environmentLine(token) { try? keys.files.read($0, bytesMax: 65_536) }
+        invite.warning = kept.map { "\(user.name) gets the routes and rules that the server has kept for this name (\($0))" }
+        invite.agentURL = terms.url
+        invite.publicURL = terms.publicURL.split(separator: "*").joined(separator: user.name)
+        try write(changes) { [invite] in done(invite, $0) }
     }
 
     func change(_ name: String, _ change: UserChange, _ done: @escaping Done) throws(Refusal) {
@@ -311,13 +293,13 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         }
     }
 
-    /// The store answers a refusal before it returns. `done` also waits a moment for the copies in the files.
+    /// The store answers a refusal before it returns.
     private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(Refusal) {
         var (refusal, hasReturned) = (RecordRefusal?.none, false)
         let bound = table.index.binding(changes) { tenant(named: $0)?.ownerID }
-        parts.records.write(bound, isBestEffort: isBestEffort) { [files] outcome in
+        parts.records.write(bound, isBestEffort: isBestEffort) { outcome in
             if outcome.refusal != nil, !hasReturned { return refusal = outcome.refusal }
-            if files.isCopying { files.refresh { done(outcome) } } else { done(outcome) }
+            done(outcome)
         }
         hasReturned = true
         if let refusal { throw Refusal(.conflict, refusal.description) }

@@ -18,13 +18,8 @@ final class OwnerTable: NodeFeature {
     private(set) var index: UserIndex
     /// Gets the users whose records have changed.
     var usersChanged: (Set<UInt64>) -> Void = { _ in }
-    var revocationsChanged: (Set<Revocation>) -> Void = { _ in }
     /// See `AbsentTenants`.
     var absent: () -> OwnerIndex = { OwnerIndex() }
-    /// True while this node can't know which self-contained invites are revoked.
-    var holdsOldInvites = false {
-        didSet { if holdsOldInvites != oldValue { send([.holdsOldInvites(holdsOldInvites)], to: processes.workers) } }
-    }
 
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -98,6 +93,7 @@ final class OwnerTable: NodeFeature {
     }
 
     func configurationChanged() {
+        send([inviteRule], to: processes.workers)
         contestedHosts = nil
         let before = exchange(&named, with: OperatorEndpoints(config))
         let concerned = Set(before.authServices.keys).union(named.authServices.keys).flatMap { index.users(named: $0) }
@@ -121,10 +117,7 @@ final class OwnerTable: NodeFeature {
         sortedUsers = nil
         sortedRevocations = nil
         // First, so that an ended user is told the reason.
-        if !changes.revocations.isEmpty {
-            revocations.record(changes.revocations, isRevoked: index.isRevoked)
-            revocationsChanged(changes.revocations)
-        }
+        revocations.record(changes.revocations, isRevoked: index.isRevoked)
         send(changes.endedSessions.map { .sessionsEnded($0.email, until: $0.until) }, to: processes.workers)
         if !changes.users.isEmpty { closeNamesToFleets() }
         FeatureUpdate.users(update(changes.users)).send(to: processes.workers.map(\.link))
@@ -138,6 +131,9 @@ final class OwnerTable: NodeFeature {
     }
 
     // MARK: Workers
+
+    /// Only a server with a domain has invites.
+    private var inviteRule: UserUpdate { .holdsOldInvites(!config.server.domain.isEmpty) }
 
     /// Returns the lines that workers lack.
     private func update(_ ids: some Sequence<UInt64>) -> [String] {
@@ -154,7 +150,7 @@ final class OwnerTable: NodeFeature {
 
     func workerJoined(_ process: WorkerProcess) {
         send(index.endedSessions.values.map { .sessionsEnded($0.email, until: $0.until) }, to: [process])
-        let start = [UserUpdate.holdsOldInvites(holdsOldInvites), .begin].map(\.text)
+        let start = [inviteRule, .begin].map(\.text)
         FeatureUpdate.users(start + lines.values + [UserUpdate.end.text]).send(to: [process.link])
         send(index.fleets.map { .fleet($0, isPresent: true) } + closedToFleets.map { .closedToFleets($0, true) }, to: [process])
     }

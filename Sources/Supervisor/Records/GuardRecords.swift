@@ -14,12 +14,14 @@ extension RecordKey {
     fileprivate var field: String { String(name.dropFirst(FieldRecords.id(of: self).count + 1)) }
 
     /// Whether `Record.mayHaveGuarded` can be true for this key.
-    var mayGuard: Bool { isGuard || [.settings, .settingsField, .tenant, .tenantField].contains(kind) }
+    var mayGuard: Bool { isGuard || [.revocation, .settings, .settingsField, .tenant, .tenantField].contains(kind) }
 }
 
 extension Record {
     /// Whether the record keeps somebody out now. A document's base has all its fields, so most overrides need no look.
     var holdsGuard: Bool {
+        // A shared line of a list is no guard. An empty node may have that list too, and would then vouch for lost rules.
+        if key.kind == .revocation { return true }
         guard key.mayGuard, let value else { return false }
         if key.isGuard { return true }
         let json = JSONValue(document: value) ?? .null

@@ -24,6 +24,6 @@ extension Record {
     var level: RecordLevel {
         if key.kind == .node { return .members }
         let isRemovedUser = key.kind == .user && isEnded
-        return isRemovedUser || key.kind == .revocation || mayHaveGuarded ? .guards : .others
+        return isRemovedUser || mayHaveGuarded ? .guards : .others
     }
 }

@@ -42,8 +42,8 @@ final class RecordsReport {
         let folder = state.path()
         return """
             start a node that has them; or stop the server, move \(folder) away, and run `piko server restore FILE --server.state-dir \
-            \(folder)`; or invite your users again, add the rules with piko rules add, repeat your suspensions and tenants' guards, \
-            run `piko server apply shared.yaml` in \(folder) if it has that file, and then run `rm \(store.log.markerPath)`
+            \(folder)`; or invite your users again, add the rules with piko rules add, repeat your revocations, suspensions and tenants' \
+            guards, run `piko server apply shared.yaml` in \(folder) if it has that file, and then run `rm \(store.log.markerPath)`
             """
     }
 

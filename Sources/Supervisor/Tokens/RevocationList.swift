@@ -13,7 +13,7 @@ import PikoTelemetry
 /// The list in effect.
 struct RevocationList {
     fileprivate let path: String
-    private var entries: [Revocation]
+    private(set) var entries: [Revocation]
     private var tokens: [RevokedToken]
     /// What the cluster's records revoke.
     fileprivate var recorded: [Revocation: [RevokedToken]] = [:]
@@ -52,6 +52,9 @@ struct RevocationList {
         entries = config.revocations
         tokens = config.revocations.flatMap(RevokedToken.all)
     }
+
+    /// Whether the entries are those of the file's present version.
+    var isRead: Bool { copy != nil && problem == nil }
 
     /// Whether there may be something to tell.
     var isUsed: Bool { !path.isEmpty }
@@ -105,7 +108,7 @@ struct RevocationList {
             }
             // What is wrong with the content stays wrong until the file changes.
             stamp = now
-            guard let entries = try RevocationFile.parseAgain(ConfigFile(name: path, bytes: bytes)) else {
+            guard let entries = try RevocationFile.parse(ConfigFile(name: path, bytes: bytes)) else {
                 throw RevocationFile.blank(path)
             }
             copy = RevocationFile.withoutEmptyList(SavedText.utf8(bytes))
@@ -146,8 +149,8 @@ final class RevocationWatcher {
     private var timer: CallbackTimer?
     private let disk: Disk
     private let watch: FileWatch
-    /// Until then, the supervisor itself is adding lines to the file, and `fileGrew` is about to spare it the parsing.
-    private var growsUntil = Instant(nanoseconds: 0)
+    /// Called after each new version of the file, good or bad.
+    var fileWasRead: () -> Void = {}
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable) {
         loop = parts.loop
@@ -165,7 +168,7 @@ final class RevocationWatcher {
         guard list.isUsed else { return timer = nil }
         timer = CallbackTimer(loop) { [unowned self] in
             publish()
-            if loop.now >= growsUntil { look(then: publish) }
+            look(then: publish)
             timer?.schedule(after: RevocationList.refreshEvery)
         }
         // Right after an upgrade, the file has not been read yet.
@@ -176,6 +179,7 @@ final class RevocationWatcher {
     private func look(then changed: @escaping () -> Void) {
         watch.look(at: list.isUsed ? [list.path] : []) { [unowned self] snapshot in
             if let file = snapshot.files[list.path], list.take(file, log) { list.isUntold = true }
+            fileWasRead()
             changed()
         }
     }
@@ -214,20 +218,6 @@ final class RevocationWatcher {
         let links = processes.workers.map(\.link).filter(\.hasGreeted)
         guard !list.isUntold, entries.allSatisfy(isRevoked) else { return tellWorkers() }
         FeatureUpdate.users(entries.flatMap { list.recorded[$0] ?? [] }.map { UserUpdate.revoked($0).text }).send(to: links)
-    }
-
-    /// `old`: the version that gets more lines. If the list is of another one, the file has to be parsed anyway.
-    func fileWillGrow(from old: FileStamp?) {
-        if list.stamp == old { growsUntil = loop.now + RevocationList.refreshEvery }
-    }
-
-    /// The supervisor has only added copies of records to the file, so it need not parse it again.
-    func fileGrew(from old: FileStamp?, to new: FileStamp?, bytes: [UInt8]) {
-        growsUntil = loop.now
-        guard list.stamp == old, list.problem == nil else { return }
-        watch.reset(to: WatchedFiles(known: [(list.path, new)]))
-        list.stamp = new
-        list.copy = bytes
     }
 
     /// Switches to the list of another configuration.

@@ -71,7 +71,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     }
 
     /// `piko login` tests its token with a request that can't be upgraded. The 426 is then no failure.
-    /// Nor is a missing token: `piko server invite --ssh-key` logs in without one, to see whether it reaches the server.
+    /// Nor is a missing token: `piko users invite --ssh-key` logs in without one, to see whether it reaches the server.
     private var isLoginCheck: Bool {
         withHeadBytes { bytes in head.firstValue(of: .userAgent).map { equalsIgnoringCase(bytes, $0, "piko-login") } ?? false }
     }

@@ -57,7 +57,7 @@ class Users(contextlib.ExitStack):
         self.statuses[name] = status
 
     def arrive(self, piko=POD):
-        self.invite, self.revoked = run(f"{piko} server invite ada"), run(f"{piko} users invite eve")
+        self.invite, self.revoked = run(f"{piko} users invite ada"), run(f"{piko} users invite eve")
         run(f"{piko} users revoke eve")
         if piko == POD:
             run(f"{POD} server apply /dev/stdin", RULES)

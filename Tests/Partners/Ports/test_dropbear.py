@@ -21,7 +21,7 @@ for folder in /var/lib /run /etc/ssl/certs; do mount -t tmpfs -o mode=755 none $
 install -m 644 cert /etc/ssl/certs/ca-certificates.crt
 ln -s ca-certificates.crt /etc/ssl/certs/$(openssl x509 -hash -noout -in cert).0
 install -m 755 "$1/piko" "$1/piko-agent" /var/lib
-/var/lib/piko server invite router --ssh-key key.pub --server.state-dir "$2"
+/var/lib/piko users invite router --ssh-key key.pub --server.control-socket "$2"
 exec /usr/sbin/sshd -D -e
 """
 
@@ -36,7 +36,7 @@ def test_dropbear_shares_a_service_again_after_a_sleep(new_site, tmp_path):  # n
     keys = "ssh-keygen -q -N '' -t ed25519 -f ssh/ssh_host_ed25519_key; dropbearkey -t ed25519 -f key | grep ^ssh- >key.pub"
     subprocess.run(["sh", "-ec", keys], cwd=tmp_path, check=True)
     with Threads("127.0.0.1", Web) as web, contextlib.ExitStack() as stack:
-        machine = Program(["unshare", "--mount", "sh", "-ec", MACHINE, tmp_path, BIN, site.state])
+        machine = Program(["unshare", "--mount", "sh", "-ec", MACHINE, tmp_path, BIN, site.control[1]])
         stack.callback(machine.stop)
         wait_until(lambda: "Server listening" in machine.log, DEADLINE, machine.tail)
         _, *words = machine.output.splitlines()[-1].replace(":3000", f":{web.server_address[1]}").split()

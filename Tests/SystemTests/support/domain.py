@@ -55,7 +55,7 @@ class Site:
         self.server.check_log()
 
     def invite(self, name, *flags):
-        words = succeeds("server", "invite", name, "--server.state-dir", self.state, *flags).split()
+        words = succeeds("users", "invite", name, *self.control, *flags).split()
         assert words[:4] == ["piko", "login", self.url, "--token"]
         return words[4]
 

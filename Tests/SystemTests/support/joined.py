@@ -65,11 +65,11 @@ class Member:
 
     def invite(self, name: str, *flags: object) -> str:
         """Returns AGENT~CLIENT."""
-        words: list[str] = succeeds("server", "invite", name, "--server.state-dir", self.state, *flags).split()
+        words: list[str] = succeeds("users", "invite", name, *self.control, *flags).split()
         return words[words.index("--token") + 1]
 
     def revoke(self, name: str) -> None:
-        succeeds("server", "invite", "--revoke", name, "--server.state-dir", self.state)
+        succeeds("users", "revoke", name, *self.control)
 
     def invite_node(self, *flags: object) -> list[str]:
         """Returns ["join", ADDRESS, "--token", TOKEN]."""

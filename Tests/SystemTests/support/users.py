@@ -1,6 +1,7 @@
 """A cluster with a domain, and what its invited users do."""
 
 import json
+import secrets
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +14,7 @@ import programs
 from peer import http1
 from peer.http1 import request, wait_until
 from support.domain import DEADLINE, Site, certificate, piko
-from support.tokens import bearer
+from support.tokens import bearer, token
 
 
 class Member(Site):
@@ -24,11 +25,22 @@ class Member(Site):
         super().__init__(folder, "--proxy.access-log.disable", "--grace-period", "1s", *flags)
 
     def run_invite(self, *words: object) -> CompletedProcess[str]:
-        done: CompletedProcess[str] = piko("server", "invite", *words, "--server.state-dir", self.state)
+        return self.users("invite", *words)
+
+    def users(self, *words: object) -> CompletedProcess[str]:
+        done: CompletedProcess[str] = piko("users", *words, *self.control)
         return done
 
+    def write_old_invite(self, name: str) -> str:
+        """Stores a self-contained invite as earlier releases did, and returns its agent's token. The server must be stopped."""
+        jti = f"{name}-{secrets.token_hex(6)}"
+        (self.state / "invites").mkdir(exist_ok=True)
+        with (self.state / "invites" / name).open("a") as file:
+            file.write(f"{jti}\n")
+        return str(token((self.state / "agents.key").read_text().strip(), endpoints=[name, f"{name}-*"], sub=name, jti=jti))
+
     def revoke(self, name: str) -> None:
-        done = self.run_invite("--revoke", name)
+        done = self.users("revoke", name)
         assert done.returncode == 0, done.stderr
 
     def change(self, name: str, **fields: object) -> int:

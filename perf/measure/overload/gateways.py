@@ -141,7 +141,7 @@ class Piko(Gateway):
         first, *others = self.nodes
         self.start_node(first, "--config.path", path)
         for node in others:
-            join = printed_words(self.bench, "invite-node", "--address", first.address, *self.control_flags(first))
+            join = printed_words(self.bench, "server", "invite-node", "--address", first.address, *self.control_flags(first))
             self.start_node(node, *join[2:])
         self.tokens = {user: self.invite(user) for user in (*self.heavy_owners, "bob", "eve") if self.variant.has_tls}
         uploads = {"endpoint_id": "ada-uploads", "addr": f"127.0.0.1:{upload_port}"}
@@ -166,7 +166,7 @@ class Piko(Gateway):
         self.bench.start("server", [*node.prefix, self.bench.binaries / "piko", "server", *words, *flags]).wait_for('"server ready"')
 
     def invite(self, user: str) -> str:
-        words = printed_words(self.bench, "invite", user, "--port", "any", *self.state_flags(self.nodes[0]))
+        words = printed_words(self.bench, "users", "invite", user, "--port", "any", *self.control_flags(self.nodes[0]))
         return words[words.index("--token") + 1].partition("~")[0]
 
     def start_agent(self, user: str, *more_listeners: dict[str, str]) -> Program:
