@@ -24,6 +24,7 @@ from support.confinement import is_sanitized
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
 from support.releases import PREVIOUS, built
+from support.tenants import import_tenants
 from support.tokens import SECRET, token
 
 BODY = b"x" * 100
@@ -374,12 +375,9 @@ def test_a_tenants_last_requests_are_billed_when_its_name_is_reused(site):
     assert [(name.partition("-")[0], count) for name, count in billed.items()] == [("acme/closed", 3)]
 
 
-def test_a_tenant_inherits_no_total_from_an_earlier_one(joined, program, service, tmp_path):
-    file, text = tmp_path / "tenants/acme.yaml", json.dumps({"auth": {"hmac_secret_key": SECRET}, "public": True})
-    file.parent.mkdir()
-    file.write_text(text)
-    cluster = joined(1, "--upstream.tenants-dir", file.parent)
-    (node,) = cluster.nodes
+def test_a_tenant_inherits_no_total_from_an_earlier_one(joined, program, service):
+    (node,) = joined(1).nodes
+    import_tenants(node, {"acme": {"auth": {"hmac_secret_key": SECRET}, "public": True}})
     api = Api(node.admin, new_key(node.control[1]), node.host)
 
     def requests():
@@ -393,29 +391,14 @@ def test_a_tenant_inherits_no_total_from_an_earlier_one(joined, program, service
         agent.stop()
         assert requests() == 1
 
-    def restart(has_file):
-        assert node.server.stop() == 0
-        file.write_text(text) if has_file else file.unlink()
-        cluster.config.write_text('{"cluster.gossip.bind_addr": "127.0.0.1:0"}')
-        node.start(*cluster.first_words)
-
     visit(token())
-    file.unlink()
-    assert node.run("reload").returncode == 0
+    api("DELETE", "tenants/acme")
     api("PUT", "tenants/acme", {"public": True})
     visit(api.token("acme"))
-    # A file that only hides the stored tenant for a while erases nothing.
-    restart(has_file=True)
-    restart(has_file=False)
-    assert requests() == 1
     api("DELETE", "tenants/acme")
-    restart(has_file=True)
-    visit(token())
-    restart(has_file=False)
     api("PUT", "tenants/acme", {})
     assert requests() == 0
     # The first invitation turns the server's totals into the cluster's.
-    cluster.config.write_text("{}")
     node.invite_node()
     assert requests() == 0
 

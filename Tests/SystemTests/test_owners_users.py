@@ -17,6 +17,7 @@ from support.domain import DEADLINE, piko, succeeds
 from support.own_faults import frozen
 from support.ports import free_port
 from support.tcp_ports import connect, echoes, is_served
+from support.tenants import import_tenants
 from support.tokens import SECRET
 from support.users import Member, Team, team  # noqa: F401
 
@@ -203,48 +204,40 @@ def test_lost_state_admits_nobody(team: Team, tmp_path: Path) -> None:
 
 
 def test_check_and_the_server_keep_users_names_from_tenants(team: Team, program: Any, service: Any, tmp_path: Path) -> None:
-    config, tenants = tmp_path / "server.yaml", tmp_path / "tenants"
+    config = tmp_path / "server.yaml"
     config.write_text("{}")
     node = team.add("--config.path", config)
-    node.server.expected_errors += ["tenant's file rejected", "not reloaded", "the same name"]
+    node.server.expected_errors += ["not reloaded", "the same name"]
     ada, plain = node.invite("ada", "--host", "own.ada.test,*.pool.test"), operators_token(node)
     node.agent(program, ada, "http", "ada", service().port, "--host", "a.pool.test")
     stored = {"routes": ["api.test=web"]}
     assert node.ask(command="api", method="PUT", target="/api/v1/tenants/stored", body={"domains": ["ada.test"]})["status"] == 409
     assert node.ask(command="api", method="PUT", target="/api/v1/tenants/stored", body=stored)["status"] == 201
     assert node.admits(plain, "web") and node.admits(ada, "ada")
-    tenants.mkdir()
-    tenant = {"auth": {"hmac_secret_key": SECRET}}
-    (tenants / "acme.yaml").write_text(json.dumps({**tenant, "claims": {"hosts": ["*.acme.test"]}}))
-    settings = {"upstream": {"tenants_dir": str(tenants)}, "proxy": {"routes": ["docs.test=ada"]}}
+    import_tenants(node, {"acme": {"auth": {"hmac_secret_key": SECRET}, "claims": {"hosts": ["*.acme.test"]}}})
+    settings = {"proxy": {"routes": ["docs.test=ada"]}}
     config.write_text(json.dumps(settings))
     succeeds("server", "reload", *node.control)
-    assert node.admits(ada, "ada") and node.admits(node.invite("bob"), "bob") and not node.admits(plain, "web")
+    assert node.admits(ada, "ada") and node.admits(node.invite("bob"), "bob") and node.admits(plain, "web")
     assert "tenant acme" in node.run_invite("bob", "--host", "shop.acme.test").stderr
     (tmp_path / "key").write_text(SECRET)
     customer = succeeds("token", "create", "--key-file", tmp_path / "key", "--host", "*").strip()
     node.agent(program, customer, "http", "web", 1, "--host", "shop.acme.test", "--connect.tenant-id", "acme")
 
-    (tenants / "beta.yaml").write_text(json.dumps({**tenant, "routes": ["*.pool.test=web", "shop.acme.test=web"], "domains": ["ada.test"]}))
-    wait_until(lambda: len(node.server.logged("tenant's file rejected")) == 3, DEADLINE, node.server.tail)
-    checked = piko("server", "check", *node.flags)
-    assert checked.returncode == 1 and all(line["err"] in checked.stderr for line in node.server.logged("tenant's file rejected"))
+    for taken in {"routes": ["*.pool.test=web"]}, {"routes": ["shop.acme.test=web"]}, {"domains": ["ada.test"]}:
+        with pytest.raises(AssertionError, match="nothing has changed"):
+            import_tenants(node, {"beta": {"auth": {"hmac_secret_key": SECRET * 2}, **taken}})
     assert [request(node.address, host=host).status for host in ("ada.localhost", "a.pool.test", "docs.test")] == [200] * 3
 
-    (tenants / "beta.yaml").unlink()
     config.write_text(json.dumps({**settings, "proxy": {"routes": ["own.ada.test=web", "a.pool.test=web", "api.test=web"]}}))
     succeeds("server", "reload", *node.control)
     for text in succeeds("server", "check", *node.flags), str(node.status("problems")):
         assert "own.ada.test belongs to a route" in text.replace('"', "") and "tenant stored is blocked" in text
     assert "a.pool.test is blocked" in succeeds("server", "check", *node.flags)
     assert [row["name"] for row in node.status("routes") if row["state"] == "blocked"] == ["a.pool.test"]
-    for mistake in (
-        {"upstream": {"tenants": [{**tenant, "id": "beta", "domains": ["ada.test"]}]}},
-        {"endpoints": [{"match": "tool", "forward_auth": {"endpoint_id": "ada-gate", "path": "/"}}]},
-    ):
-        config.write_text(json.dumps({**settings, **mistake}))
-        for done in piko("server", "check", *node.flags), piko("server", "reload", *node.control):
-            assert done.returncode == 1 and "user" in done.stderr, done.stderr
+    config.write_text(json.dumps({**settings, "endpoints": [{"match": "tool", "forward_auth": {"endpoint_id": "ada-gate", "path": "/"}}]}))
+    for done in piko("server", "check", *node.flags), piko("server", "reload", *node.control):
+        assert done.returncode == 1 and "user" in done.stderr, done.stderr
     # A start goes on, and closes only the service's name.
     node.stop()
     node.start()

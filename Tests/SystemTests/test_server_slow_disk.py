@@ -25,7 +25,6 @@ from support.acme_ca import pem
 from support.api import Api, new_key
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
-from support.tokens import token
 
 KEY = "the key of a tenant, which is long enough"
 SHOP = "shop.example.test"
@@ -150,12 +149,12 @@ def without_file_calls(pid, state, trace):
 @abilities.INSPECTION.needed
 @abilities.PROGRAMS["strace"].needed
 @pytest.mark.parametrize("certificates", ["automatic", "files"])
-def test_the_loop_of_no_node_calls_a_file(joined, share, tenants, tmp_path, certificates):
-    cluster = joined(1, "--upstream.tenants-dir", tenants, acme=certificates == "automatic")
+def test_the_loop_of_no_node_calls_a_file(joined, share, tmp_path, certificates):
+    cluster = joined(1, acme=certificates == "automatic")
     first = cluster.nodes[0]
     if certificates == "automatic":
         first.server.wait_log("certificate issued", name=DOMAIN)
-    second = cluster.join("--upstream.tenants-dir", tenants)
+    second = cluster.join()
     api = admin(second)
     with contextlib.ExitStack() as stack:
         for node in cluster.nodes:
@@ -166,8 +165,9 @@ def test_the_loop_of_no_node_calls_a_file(joined, share, tenants, tmp_path, cert
         share(second, json.loads(api.send("POST", "users/bob/invites", {}).body)["token"], "bob")
         for name in ("lost", "stolen"):
             assert api.send("POST", "revocations", {"jti": name, "tenant": "*"}).status < 300
-        add_tenant(tenants, "globex")
-        (tenants / "acme.key").write_text(KEY + "rotated")
+        assert api.send("PUT", "tenants/globex", {}).status == 201
+        for node in cluster.nodes:
+            (node.state / "clients.key").write_text(KEY + "rotated")
         if certificates == "files":
             renew_certificate(cluster)
             first.server.wait_log("certificates read again")
@@ -201,31 +201,29 @@ def test_a_shared_storage_that_hangs_delays_only_orders(disk, setup, tmp_path):
 
 
 @pytest.mark.parametrize("seconds", [0, pytest.param(40, marks=pytest.mark.soak)])
-@pytest.mark.parametrize("hung", ["state", "certificate", "tenants"])
-def test_a_hung_path_holds_up_nothing_else(disk, joined, share, tenants, tmp_path, monkeypatch, hung, seconds):
+@pytest.mark.parametrize("hung", ["state", "certificate"])
+def test_a_hung_path_holds_up_nothing_else(disk, joined, share, tmp_path, monkeypatch, hung, seconds):
     manager = Notifications(tmp_path / "notify")
     with monkeypatch.context() as patch:
         patch.setitem(programs.ENVIRONMENT, "NOTIFY_SOCKET", manager.name)
         patch.setitem(programs.ENVIRONMENT, "WATCHDOG_USEC", "1000000")
-        cluster = joined(1, "--upstream.tenants-dir", tenants, workers=2)
+        cluster = joined(1, workers=2)
     node = cluster.nodes[0]
     ada = node.invite("ada", "--host", SHOP)
     agent = share(node, ada, "ada", "--host", SHOP)
     # The new revocation may be imported while other looks at the folder are still returning.
     node.server.expected_errors += ["cannot store records"] * (hung == "state")
-    path = {"state": node.state, "certificate": cluster.folder / "wildcard", "tenants": tenants}[hung]
-    effects = {"state": "the list of revoked tokens has changed", "certificate": "certificates read again", "tenants": "tenants updated"}
+    path = {"state": node.state, "certificate": cluster.folder / "wildcard"}[hung]
+    effects = {"state": "the list of revoked tokens has changed", "certificate": "certificates read again"}
     with contextlib.closing(manager), disk.hung(path):
         end = time.monotonic() + seconds
         wait_for_problem(node, path)
         revoke_in_file(node, "stolen")
         renew_certificate(cluster)
-        add_tenant(tenants, "globex")
         for name in effects.keys() - {hung}:
             node.server.wait_log(effects[name])
         assert agent.stop() == 0
         share(node, ada, "ada", "--host", SHOP)
-        share(node, token(KEY + "acme"), "web", "--connect.tenant-id", "acme")
         while True:
             manager.wait(WATCHDOG="1", after=len(manager.heard))
             assert node.get("ada").status == 200 and node.ask_admin("/ready").status == 200
@@ -304,15 +302,23 @@ def test_a_step_right_after_a_change_on_a_slow_disk_keeps_it(disk, joined, share
     wait_until(lambda: [row["name"] for row in node.status("routes")] == [SHOP], DEADLINE)
 
 
+def test_a_hung_folder_of_tenants_holds_up_nothing_else(disk, new_node, tenants):
+    node = new_node(workers=1, arguments=["--upstream.tenants-dir", tenants])
+    with disk.hung(tenants):
+        add_tenant(tenants, "globex")
+        wait_until(lambda: str(tenants) in hung_paths(node), DEADLINE, every=0.1)
+        assert not node.logged("tenants updated")
+    node.wait_log("tenants updated")
+
+
 @pytest.mark.soak
-def test_changed_files_take_effect_in_time_on_a_slow_disk(disk, joined, tenants):
-    cluster = joined(1, "--upstream.tenants-dir", tenants)
+def test_changed_files_take_effect_in_time_on_a_slow_disk(disk, joined):
+    cluster = joined(1)
     node = cluster.nodes[0]
     with disk.slow():
         for change, effect, seconds in [
             (lambda: revoke_in_file(node, "stolen"), "the list of revoked tokens has changed", 1),
-            (lambda: add_tenant(tenants, "globex"), "tenants updated", 2),
-            (lambda: (tenants / "acme.key").write_text(KEY + "rotated"), "the keys for tokens have changed", 2),
+            (lambda: (node.state / "clients.key").write_text(KEY + "rotated"), "the keys for tokens have changed", 2),
             (lambda: renew_certificate(cluster), "certificates read again", 5),
         ]:
             change()
@@ -414,7 +420,6 @@ def test_a_reload_leaves_a_dead_mount_behind(disk, joined, tmp_path):
         tls = {"cert": str(folder / "wildcard"), "key": str(folder / "key")}
         return {
             "server": {"revoked_tokens_file": str(folder / "revoked")},
-            "upstream": {"tenants_dir": str(folder / "tenants")},
             "admin": {"tls": tls, "auth": {"hmac_secret_key_file": str(folder / "admin.key")}},
         }
 
@@ -426,8 +431,7 @@ def test_a_reload_leaves_a_dead_mount_behind(disk, joined, tmp_path):
     (node,) = cluster.nodes
     mount, local = tmp_path / "mount", tmp_path / "local"
     for folder in mount, local:
-        (folder / "tenants").mkdir(parents=True)
-        add_tenant(folder / "tenants", "acme")
+        folder.mkdir()
         (folder / "revoked").write_text("- jti: first\n")
         (folder / "admin.key").write_text(KEY)
         for name in "wildcard", "key":
@@ -438,16 +442,15 @@ def test_a_reload_leaves_a_dead_mount_behind(disk, joined, tmp_path):
 
     use(mount)
     with disk.hung(mount):
-        names = ["tenants", "revoked", "admin.key", "wildcard"]
+        names = ["revoked", "admin.key", "wildcard"]
         wait_until(lambda: (said := hung()) and all(str(mount / name) in said for name in names), DEADLINE, hung, 0.5)
         use(local)
         mark = node.server.mark()
-        (local / "tenants/acme.yaml").unlink()
         (local / "revoked").write_text("- jti: stolen\n")
         (local / "admin.key").write_text(KEY + "rotated")
         renew_certificate(cluster)
         shutil.move(shutil.copy(cluster.folder / "wildcard", local / "draft"), local / "wildcard")
-        for effect in "tenants updated", "revoked tokens has changed", "keys for tokens have changed", "certificates read again":
+        for effect in "revoked tokens has changed", "keys for tokens have changed", "certificates read again":
             node.server.wait_log(effect, after=mark)
         wait_until(lambda: b"stolen" in (node.state / "records").read_bytes(), DEADLINE, node.server.tail, 0.1)
         wait_until(lambda: str(mount) not in hung(), DEADLINE, hung, 0.5)

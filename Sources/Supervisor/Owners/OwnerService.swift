@@ -287,7 +287,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
                 throw Refusal(field: "reach", "\"\(item)\": no tenant called \(name) is in effect; see piko tenants list")
             }
             guard tenant.source == .record else {
-                let advice = "only */NAME covers it, unless you adopt it with piko tenants adopt"
+                let advice = "run piko tenants import first"
                 throw Refusal(field: "reach", "\"\(item)\": the tenant \(name) comes from a file; \(advice)")
             }
         }

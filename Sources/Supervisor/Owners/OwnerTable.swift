@@ -18,7 +18,7 @@ final class OwnerTable: NodeFeature {
     private(set) var index: UserIndex
     /// Gets the users whose records have changed.
     var usersChanged: (Set<UInt64>) -> Void = { _ in }
-    /// See `AbsentTenants`.
+    /// The tenants that keep their hosts and ports although they are blocked.
     var absent: () -> OwnerIndex = { OwnerIndex() }
 
     private let parts: NodeParts

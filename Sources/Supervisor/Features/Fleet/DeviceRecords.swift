@@ -68,15 +68,6 @@ final class DeviceRecords {
         return shares?.take(growth, for: key) == true
     }
 
-    /// The IDs of the enrolment tokens that a tenant's devices have used, at any node.
-    func enrolments(of tenant: String) -> Set<String> {
-        let prefix = tenant + "/"
-        let listed = (0..<InventoryPages.count).flatMap { inventory.entries(onPage: $0).filter { $0.key.hasPrefix(prefix) }.values }
-        let stored = store.records(of: Self.kind).filter { $0.key.name.hasPrefix(prefix) }.compactMap(\.value)
-        let facts = listed.filter(\.isEnrolled).map { JSONValue(document: $0.facts) } + stored.map { JSONValue(document: $0)?["facts"] }
-        return Set(facts.compactMap { $0?["jti"]?.string })
-    }
-
     func membersChanged() {
         guard isShared, store.progress != .catchingUp else { return }
         let before = exchange(&live, with: Set(store.roster.live.map(\.id)))

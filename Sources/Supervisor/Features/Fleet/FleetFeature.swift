@@ -74,8 +74,6 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
 
     var hasHadAgent: Bool { (0..<InventoryPages.count).contains { !inventory.entries(onPage: $0).isEmpty } }
 
-    func enrolments(of tenant: String) -> Set<String> { shared.enrolments(of: tenant) }
-
     func configurationChanged() { inventory.owners.configurationChanged() }
     func recordsStateChanged() { shared.membersChanged() }
     func recordsChanged(_ keys: [RecordKey]) {
