@@ -52,12 +52,6 @@ public struct StoredOwners {
             })
     }
 
-    /// Whether a new user of this name would get the traffic of someone else's claim. A user with a self-contained invite holds claims by its `sub`.
-    public func hasClaim(against name: String) -> Bool {
-        let own = TokenDigest.subject(Array(name.utf8))
-        return claims.contains { OwnerName.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !index.ended.contains($0.holder) }
-    }
-
     /// What a server with this configuration would show as blocked.
     public func conflicts(with config: ServerConfig) -> [String] {
         var whole = TenantSet(config)

@@ -57,7 +57,7 @@ final class Node {
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations,
         log: parts.log)
     private lazy var ownerTable = OwnerTable(parts, lifecycle: lifecycle, processes: processes, revocations: revocations)
-    private lazy var ownerFiles = OwnerFileWatch(parts, lifecycle: lifecycle, table: ownerTable) { [unowned self] in controlServer?.path }
+    private lazy var inviteKeys = InviteKeys(parts, lifecycle: lifecycle)
     private lazy var presence = UserPresence(parts, registry: registry, table: ownerTable)
     /// The one feature that the node calls by name: it decides whether a tunnel registers.
     private lazy var leases = ClaimKeeper(
@@ -65,7 +65,7 @@ final class Node {
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
     private lazy var events: EventFeature = .init(featureParts, owners: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries)
     private lazy var owners = OwnerService(
-        parts, lifecycle: lifecycle, registry: registry, table: ownerTable, files: ownerFiles, presence: presence, claimKeeper: leases,
+        parts, lifecycle: lifecycle, registry: registry, table: ownerTable, keys: inviteKeys, presence: presence, claimKeeper: leases,
         ledger: ledger)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in readiness.reconsider() }
@@ -91,7 +91,8 @@ final class Node {
         sheets, membership, ClockWatch(parts, cluster: currentCluster), UnsavedAddress(parts),
         CloneWatch(
             parts, lifecycle: lifecycle, started: identity.started, reloader: { [unowned self] in reloader }, cluster: currentCluster),
-        ownerTable, leases, ownerFiles, presence, owners, guardDemands,
+        ownerTable, leases, InviteImport(parts, lifecycle: lifecycle, table: ownerTable), inviteKeys,
+        ListSharing(parts, lifecycle: lifecycle, table: ownerTable, cluster: currentCluster), presence, guardDemands,
         fleet,
         CertificateFeature(featureParts, claims: leases, counters: counters, region: memory.region),
         sharedSettings, adminRelay, AdminKeyFeed(parts, processes: registry.processes),
@@ -143,7 +144,7 @@ final class Node {
         let sources: [any OperationSource] = [
             UserOperations(
                 store: owners, tokenEnd: { [events] in events.tokenEnd(ofUser: $0.user.name, at: $0.online) },
-                heldTokens: tokens.warnings, readFiles: ownerFiles.refresh(then:)),
+                heldTokens: tokens.warnings, readFiles: inviteKeys.refresh(then:)),
             RuleOperations(
                 records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners,
                 reporter: reporter),

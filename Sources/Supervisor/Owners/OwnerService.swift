@@ -39,7 +39,7 @@ struct NewInvite {
 }
 
 /// Checks each change against the table of owners, and writes its records.
-final class OwnerService: NodeFeature, UserStore, RevocationStore {
+final class OwnerService: UserStore, RevocationStore {
     typealias Done = (WriteOutcome) -> Void
 
     private let parts: NodeParts
@@ -55,13 +55,13 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     private static let lingering: UInt64 = 30_000
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence,
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, keys: InviteKeys, presence: UserPresence,
         claimKeeper: ClaimKeeper, ledger: ReferenceLedger
     ) {
         self.registry = registry
         self.ledger = ledger
         (self.parts, self.lifecycle, self.table, self.keys, self.presence, self.claimKeeper) = (
-            parts, lifecycle, table, files.keys, presence, claimKeeper
+            parts, lifecycle, table, keys, presence, claimKeeper
         )
     }
 
