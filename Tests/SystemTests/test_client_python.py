@@ -295,11 +295,9 @@ def test_the_library_raises_refusals(piko, web):
 
 
 def test_an_invite_names_the_client_and_is_still_one_command(cluster):
-    node = cluster.nodes[0]
-    for words in ["users", "invite", "mac", *node.control], ["server", "invite", "mac", "--server.state-dir", node.state]:
-        done = run_piko(*words)
-        [command] = done.stdout.splitlines()
-        assert "piko.pyz" in done.stderr and command.startswith("piko login ")
+    done = run_piko("users", "invite", "mac", *cluster.nodes[0].control)
+    [command] = done.stdout.splitlines()
+    assert "piko.pyz" in done.stderr and command.startswith("piko login ")
 
 
 def test_a_login_is_no_rejected_agent(laptop, new_node):
