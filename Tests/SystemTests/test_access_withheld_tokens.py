@@ -317,7 +317,10 @@ def test_a_rule_may_set_any_token(site):
 def test_an_invite_of_the_old_kind_is_a_users_token_too(tmp_path_factory, program, service):
     node = Member(tmp_path_factory.mktemp("old"))
     node.stop()
-    invite = node.invite("ada")
+    agents = node.write_old_invite("ada")
+    jti = (node.state / "invites/ada").read_text().strip()
+    clients = token((node.state / "clients.key").read_text().strip(), endpoints=["ada", "ada-*"], sub="ada", jti=jti)
+    invite = f"{agents}~{clients}"
     node.start()
     try:
         node.agent(program, token((node.state / "agents.key").read_text().strip()), "http", "wiki", service(Recorder(echo)).port)
