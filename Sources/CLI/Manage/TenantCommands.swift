@@ -25,7 +25,7 @@ enum TenantCommands {
         ],
         flags: [
             FlagSpec(name: "domain", placeholder: "DOMAIN", isList: true, help: "ENDPOINT.DOMAIN leads to the tenant's endpoint."),
-            FlagSpec(name: "public", placeholder: "BOOL", isTruth: true, help: "Let anyone use its HTTP and TLS endpoints without a token."),
+            FlagSpec(name: "public", placeholder: "BOOL", isTruth: true, help: "Open its HTTP and TLS endpoints to anyone."),
             ManageCommand.note, ManageCommand.dryRun, OmissionPrompt.flag,
         ], ExampleSpec("piko tenants put acme --domain acme.piko.example.com", "Add a customer:"),
         ExampleSpec("piko tenants put acme acme.yaml", "Use a file with lines such as \"limits: {max_tunnels: 20}\":"))
