@@ -41,9 +41,10 @@ public enum ControlLimits {
     public static let connectionsToldMax = 1_000
     /// Bytes of one message about tokens' keys.
     public static let tokenKeyBytesMax = 65_536
-    /// Routes in one `hostRoutes`, and bytes of one.
+    /// Routes in one `hostRoutes`, bytes of one, and bytes of all.
     public static let hostRoutesMax = 64
-    public static let hostRouteBytesMax = 2_000
+    public static let hostRouteBytesMax = 65_000
+    public static let hostRoutePageBytesMax = 128_000
     /// Tokens in one `revoked`.
     public static let revokedMax = 1_024
     /// Bytes of a tenant's name.

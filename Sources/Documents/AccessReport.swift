@@ -88,17 +88,19 @@ package struct AccessReport: Document {
     package var changes: [AccessChange] = []
     package var stillOpen: [OpenWay] = []
     package var stillOpenCount = 0
+    package var notes: [String] = []
     package var unchecked = 0
     package var unreachable: [String] = []
 
     package init() {}
 
-    package var isEmpty: Bool { changes.isEmpty && stillOpen.isEmpty && unchecked == 0 && unreachable.isEmpty }
+    package var isEmpty: Bool { changes.isEmpty && stillOpen.isEmpty && notes.isEmpty && unchecked == 0 && unreachable.isEmpty }
 
     package mutating func map(_ fields: inout Fields) {
         fields.map("changes", &changes, "An endpoint can be in several.")
         fields.map("still_open", &stillOpen, "The first few addresses that stay public, although their endpoint gets a guard.")
         fields.map("still_open_count", &stillOpenCount)
+        fields.map("notes", &notes, "The first few stand-ins that a route leaves out, or whose own addresses lack its guards.")
         fields.map("unchecked", &unchecked, "The endpoints for which the report had no time.")
         fields.map("unreachable", &unreachable, "The nodes whose endpoints may be missing.")
     }
@@ -109,6 +111,7 @@ package struct AccessReport: Document {
         var lines = changes.flatMap(\.lines)
         if !stillOpen.isEmpty { lines += ["Still public:"] + stillOpen.map { "  \($0.endpoint), by \($0.address)" } }
         if stillOpenCount > stillOpen.count { lines.append("  and more: \(stillOpenCount) addresses in all") }
+        lines += notes
         if unchecked > 0 { lines.append("There was no time to check \(unchecked) endpoints; check those that matter with piko explain.") }
         return lines + unreachable.map { "Node \($0) does not answer, so its endpoints may not be counted." }
     }

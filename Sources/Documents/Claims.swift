@@ -46,6 +46,10 @@ package struct ClaimDocument: Document {
 package struct RouteDocument: Document {
     package var target = ClaimTarget()
     package var stripsPath: Bool?
+    /// What its optional keys do, in words.
+    package var plan: String?
+    /// Set if it has stand-ins.
+    package var endpoints: [RouteEndpointDocument]?
     private var state = "configured"
 
     package init() {}
@@ -54,6 +58,32 @@ package struct RouteDocument: Document {
         target.map(&fields)
         fields.map("state", &state)
         fields.optional("strip_path", &stripsPath)
+        fields.optional("plan", &plan)
+        fields.optional("endpoints", &endpoints)
+    }
+}
+
+/// One of several endpoints of a route.
+package struct RouteEndpointDocument: Document {
+    /// The whole name.
+    package var endpoint = ""
+    /// The percentage of requests that try it first.
+    package var share = 0
+    /// The values of the route's header that choose it.
+    package var headerValues: [String] = []
+    /// Its place in `fallback`, from 1.
+    package var fallback: Int?
+    /// Why it gets no request.
+    package var leftOut: String?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("endpoint", &endpoint)
+        fields.map("share", &share)
+        fields.map("header_values", &headerValues)
+        fields.optional("fallback", &fallback)
+        fields.optional("left_out", &leftOut)
     }
 }
 

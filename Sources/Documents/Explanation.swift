@@ -208,6 +208,8 @@ package struct ResolvedURL: Document {
     package var scheme: EndpointAddress.Scheme?
     package var host = ""
     package var isExtraPort = false
+    /// The host and path of its route, if that has a plan.
+    package var route: String?
 
     package init() {}
 
@@ -216,5 +218,6 @@ package struct ResolvedURL: Document {
         fields.optional("scheme", &scheme)
         fields.map("host", &host)
         fields.map("extra_port", &isExtraPort)
+        fields.optional("route", &route)
     }
 }

@@ -30,11 +30,15 @@ package enum TenantKeys {
 
         /// A rule's secrets are its headers, which are written as a map.
         var holdsHeaders: Bool { isSecret && path.hasPrefix(rules + ".") }
+        /// A route's shares and header values are maps too.
+        var isRouteMap: Bool { RoutePlan.maps.contains { path == "routes." + $0 } }
     }
 
     static let rules = "endpoints"
     /// The lists whose items have keys, with the names of their schemas.
     private static let itemNames = [rules: "TenantRule", "routes": "TenantRoute"]
+    /// Its members are numbers.
+    private static let shares = "routes.split"
     /// Its items may be numbers or texts.
     private static let ports = "claims.ports"
 
@@ -54,7 +58,8 @@ package enum TenantKeys {
 
     /// A scalar without quotes. Its key decides whether "no" is a truth value, and "007" a number.
     package static func value(_ text: String, at path: String) -> JSONValue {
-        switch path == "suspended" ? .boolean : byPath[path]?.kind {
+        let kind = path.hasPrefix(shares + ".") ? .integer : byPath[path]?.kind
+        return switch path == "suspended" ? .boolean : kind {
         case .boolean: (try? Bool(settingText: text))?.json ?? .string(text)
         case .integer: (try? Int(settingText: text))?.json ?? .string(text)
         default: .string(text)
@@ -105,7 +110,8 @@ package enum TenantKeys {
             let item = section(key.path, isPatch: false, in: &schemas)
             schema = schemas.add(name, item)
         }
-        if key.holdsHeaders {
+        if key.path == shares { schema = Schemas.type("integer", ["format": .string("int64")]) }
+        if key.holdsHeaders || key.isRouteMap {
             schema = Schemas.type("object", ["additionalProperties": schema])
         } else if key.isList {
             schema = Schemas.type("array", ["items": schema])

@@ -384,8 +384,8 @@ extension ServerConfig.Proxy {
             Setting(
                 "routes", items: \.routes,
                 """
-                Hosts and paths that lead to endpoints (docs/ports.md). In a file, each has the keys host, path, endpoint_id and \
-                strip_path. As a flag, write HOST[/PATH]=ENDPOINT, with a final slash to strip the path.
+                Hosts and paths that lead to endpoints. In a file, each has host and endpoint_id, and may have the other keys of \
+                docs/routes.md. As a flag, write HOST[/PATH]=ENDPOINT, with a final slash to strip the path.
                 """),
             Setting(
                 "timeout", \.timeout,

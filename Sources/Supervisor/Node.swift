@@ -80,6 +80,8 @@ final class Node {
         parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, ledger: ledger, readiness: readiness)
     private lazy var reporter: AccessReporter = .init(
         parts, lifecycle: lifecycle, registry: registry, owners: ownerTable, guards: guards, offers: { [leases] in leases.offers })
+    private lazy var standIns = StandInWatch(
+        lifecycle: lifecycle, registry: registry, reporter: reporter, demands: guardDemands, kind: { [leases] in leases.facts.kind(of: $0) })
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)
     private lazy var sheets = UsageExchange(parts, lifecycle: lifecycle, identity: identity, totals: usage, cluster: currentCluster)
     /// They get each event in this order, and stop in reverse.
@@ -109,7 +111,7 @@ final class Node {
             parts.loop, registry: registry, agents: memory.agents, reporter: reporter, readiness: readiness, cluster: currentCluster),
         ReleaseWatch(records: parts.records) { [unowned self] in features.flatMap { $0.rollbackObstacles } },
         FormatFile(in: parts.state),
-        GuardProblems(lifecycle: lifecycle),
+        GuardProblems(lifecycle: lifecycle), standIns,
         tokens, keyChange, events, commands,
     ]
     private(set) lazy var tenants = TenantStore(
@@ -237,6 +239,7 @@ final class Node {
         configurator.changed = { [unowned self] in configurationChanged() }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
         leases.hasEndedTenant = { [unowned self] in TenantClaimTags(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
+        leases.routeReports = { [unowned self] in standIns.reports() }
         leases.tenantNames = { [unowned self] in tenants.recordedNames }
         acceptQueued()
         tenants.claims = { [unowned self] in Array(leases.store.index.records.values) }

@@ -237,6 +237,12 @@ final class WorkerTelemetry {
         _ = failures.note(cause, .proxy, endpoint: endpoint?.name ?? "", isKnown: isKnown, at: SystemClock.unixNanoseconds, example: example)
     }
 
+    /// Counts a failure of the endpoint, although another one may still serve the request.
+    func requestMovedOn(from endpoint: Endpoint, status: Int, _ cause: FailureCause, example: () -> FailureExample) {
+        if wasServed(endpoint), let traffic = traffic?.endpoints { endpointTally?.add(place(of: endpoint, traffic), .status(status)) }
+        requestFailed(cause, endpoint, wasCut: false, example: example)
+    }
+
     /// An agent was rejected. A node that drains is no reason for a warning.
     func agentRejected(_ cause: FailureCause, endpoint: String, tenant: String, address: String, status: Int) {
         counters.failed(cause, .upstream)

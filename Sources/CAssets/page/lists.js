@@ -26,7 +26,8 @@ export function routeTable(section) {
     { name: "Name", value: (row) => row.name, kind: () => "name long", title: (row) => row.name },
     { name: "Type", value: (row) => row.type },
     { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row), link: endpointLink },
+    { name: "Plan", value: (row) => row.plan ?? "", kind: () => "cause" },
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${moment(row.held_until)}` : "" },
     { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
-  ], { searched: (row) => [row.name, endpointKey(row), row.state], empty: "There are no routes, and no agent has claimed a host or port." });
+  ], { searched: (row) => [row.name, endpointKey(row), row.state, row.plan ?? ""], empty: "There are no routes, and no agent has claimed a host or port." });
 }

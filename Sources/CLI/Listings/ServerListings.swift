@@ -111,6 +111,6 @@ extension Listing {
         ifEmpty: "No tenant has any usage yet. If you have none, run: piko tenants put NAME")
 
     private static let routes = Listing(
-        ["name", "endpoint", "tenant", "type", "state", "held_until", ListingField("age_seconds", "Age")],
+        ["name", "endpoint", "tenant", "type", "state", "held_until", ListingField("age_seconds", "Age")], remark: "plan",
         ifEmpty: "No routes or claims. Claim a host with: piko http PORT --host HOST")
 }

@@ -27,11 +27,11 @@ struct EndpointAddresses {
 
     var all: [EndpointAddress] {
         let hosts = claimedHosts + namedHosts
-        let routes = endpoint.routes.map { web(.route, $0.host, path: $0.path) }
+        let routes = endpoint.routes.map(address)
         let takesHTTP = endpoint.kind ?? .http == .http || !proxy.visitors.refusesOtherKinds
         var found: [EndpointAddress] = []
         // A route to a TCP endpoint is listed although it is closed, because the operator expects it to work.
-        if takesHTTP || endpoint.kind != .tls { found += routes }
+        if takesHTTP || endpoint.kind != .tls { found += endpoint.routes.filter { !$0.plan.answers }.map(address) }
         if takesHTTP { found += hosts + inferredHosts }
         found += portAddresses(at: hosts.first?.host ?? "")
         if endpoint.kind == .tls { found += passedThrough(hosts + routes.filter(\.path.isEmpty)) }
@@ -40,6 +40,8 @@ struct EndpointAddresses {
         var seen: Set<String> = []
         return found.filter { seen.insert($0.text).inserted }
     }
+
+    func address(of route: HostRoute) -> EndpointAddress { web(.route, route.host, path: route.path) }
 
     private func web(_ kind: EndpointAddress.Kind, _ host: String, path: String = "") -> EndpointAddress {
         var address = origin

@@ -136,6 +136,7 @@ package struct EntryPoint: Equatable, Sendable {
         case closedTenant = "the tenant is closed"
         case closedUser = "the user is closed"
         case otherEndpoint = "the host does not lead to this endpoint"
+        case leftOut = "the route leaves this endpoint out"
         case onlyHTTP = "the endpoint's rules allow only HTTP"
         case notHTTP = "not an http endpoint"
         case otherProtocol = "only one of the port and the agent uses UDP"

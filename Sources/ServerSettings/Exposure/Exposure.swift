@@ -15,6 +15,8 @@ package struct EndpointFacts {
     package var claims: [ClaimName] = []
     /// The operator's and the tenant's routes that lead to it.
     package var routes: [HostRoute] = []
+    /// The routes in which it stands in for another endpoint, with that one's rules.
+    package var standsIn: [(route: OwnedRoute, rules: [any ListedRule])] = []
     package var tenant: TenantAccess?
     package var rules: [any ListedRule] = []
     package var hasSuspendedUser = false
@@ -41,7 +43,12 @@ package struct Exposure {
     }
 
     package var all: [EntryPoint] {
-        EndpointAddresses(endpoint, proxy: proxy, owners: owners).all.map { address in
+        let addresses = EndpointAddresses(endpoint, proxy: proxy, owners: owners)
+        return own(addresses.all) + endpoint.standsIn.map { entry(at: addresses.address(of: $0.route.route), for: $0.route.main, $0.rules) }
+    }
+
+    private func own(_ addresses: [EndpointAddress]) -> [EntryPoint] {
+        addresses.map { address in
             let entry = self.entry(at: address)
             return leadsElsewhere(address) ? EntryPoint(address: address, guards: entry.guards, closure: .otherEndpoint) : entry
         }
@@ -53,6 +60,23 @@ package struct Exposure {
         let isStream = address.isRaw || address.kind == .connect
         let ofProtocol = isStream ? closure(ofStreamAt: address) : closure(ofRequestAt: address)
         return EntryPoint(address: address, guards: guards, closure: closureOfOwner ?? ofProtocol ?? closure(by: guards))
+    }
+
+    /// Why the endpoint may not stand in for one with these rules.
+    package func objection(toServing main: String, _ rules: [any ListedRule]) -> StandInObjection? {
+        StandInObjection(
+            kind: endpoint.kind, hasSameOwner: owners.owner(ofEndpoint: main) == owners.owner(ofEndpoint: endpoint.name),
+            ownRule: StandInObjection.firstRule(of: endpoint.rules, missingFrom: rules))
+    }
+
+    /// The visitors of a stand-in pass the guards of the route's `endpoint_id`.
+    private func entry(at address: EndpointAddress, for main: String, _ rules: [any ListedRule]) -> EntryPoint {
+        var judged = EndpointFacts(name: main)
+        judged.rules = rules
+        judged.tenant = endpoint.tenant
+        judged.hasSuspendedUser = endpoint.hasSuspendedUser
+        let entry = Exposure(judged, proxy: proxy, owners: owners, providers: providers).entry(at: address)
+        return objection(toServing: main, rules) == nil ? entry : EntryPoint(address: address, guards: entry.guards, closure: .leftOut)
     }
 
     private func extraPort(of address: EndpointAddress) -> TCPPortConfig? {

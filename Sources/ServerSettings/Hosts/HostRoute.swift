@@ -1,4 +1,4 @@
-// One route: a host and a path that lead to an endpoint (docs/ports.md).
+// One route: a host and a path that lead to an endpoint (docs/routes.md).
 
 internal import PikoBase
 public import PikoConfig
@@ -13,16 +13,23 @@ public struct HostRoute: SettingItem {
     public var endpointID = ""
     /// Whether the service gets the request without `path`.
     public var stripsPath = false
+    public var plan = RoutePlan()
 
     public static let placeholder = "ROUTE"
     static let pathBytesMax = 1_024
+    /// Of the text form, which must fit into a message to a worker.
+    static let textBytesMax = 60_000
 
     public init() {}
 
-    /// Reads HOST[/PATH]=ENDPOINT. A slash after the endpoint strips the path.
+    /// Reads HOST[/PATH]=ENDPOINT[?PLAN]. A slash after the endpoint strips the path.
     public init(settingText text: String) throws(SettingError) {
-        let parts = text.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
+        var parts = text.utf8.split(separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2 else { throw SettingError("is not a route; write HOST=ENDPOINT or HOST/PATH=ENDPOINT") }
+        if let mark = parts[1].firstIndex(of: UInt8(ascii: "?")) {
+            plan = try RoutePlan(query: String(decoding: parts[1][mark...].dropFirst(), as: UTF8.self))
+            parts[1] = parts[1][..<mark]
+        }
         let slash = parts[0].firstIndex(of: Self.slash) ?? parts[0].endIndex
         stripsPath = parts[1].last == Self.slash
         endpointID = String(decoding: parts[1].dropLast(stripsPath ? 1 : 0), as: UTF8.self)
@@ -31,19 +38,50 @@ public struct HostRoute: SettingItem {
         if let problem = Self.checkPath(path) { throw SettingError("has a path that \(problem)") }
         if let problem = Self.checkEndpoint(endpointID) { throw SettingError("has an endpoint that \(problem)") }
         host = Self.normalised(host) ?? host
-        if path.utf8.last == Self.slash { path = String(decoding: path.utf8.dropLast(), as: UTF8.self) }
+        path = Self.withoutFinalSlash(path)
+        if let problem { throw SettingError("is not a valid route: \(problem)") }
+        if plan.rewrite.isEmpty { return }
+        stripsPath = plan.rewrite == "/"
+        plan.rewrite = Self.withoutFinalSlash(plan.rewrite)
     }
 
-    public var settingText: String { "\(host)\(path)=\(endpointID)\(stripsPath ? "/" : "")" }
+    public var settingText: String { "\(host)\(path)=\(endpointID)\(stripsPath ? "/" : "")\(plan.isEmpty ? "" : "?" + plan.query)" }
 
-    package static let schema = Schema<HostRoute>([
+    /// The endpoints that its plan names besides `endpointID`.
+    public var otherEndpoints: [String] { plan.isEmpty ? [] : plan.endpoints.filter { $0 != endpointID } }
+
+    private static let basicSettings: [Setting<HostRoute>] = [
         Setting("host", \.host, isRequired: true, check: checkHost, ""),
         Setting("path", \.path, check: checkPath, ""),
         Setting("endpoint_id", \.endpointID, isRequired: true, check: checkEndpoint, ""),
         Setting("strip_path", \.stripsPath, ""),
-    ])
+    ]
+
+    package static let schema = Schema<HostRoute>(basicSettings + Setting.group("", \.plan, RoutePlan.settings))
+
+    package static func prepared(_ node: YAMLNode) throws(YAMLError) -> YAMLNode { try RoutePlan.prepared(node) }
+
+    package var problem: String? {
+        if plan.isEmpty { return nil }
+        if stripsPath, !plan.rewrite.isEmpty { return "strip_path and rewrite exclude each other; remove one" }
+        if let problem = plan.problem(beside: endpointID) { return problem }
+        return settingText.utf8.count > Self.textBytesMax ? "takes more than \(Self.textBytesMax) bytes to store; shorten its pages" : nil
+    }
+
+    package var node: YAMLNode {
+        let start = TextPosition(line: 1, column: 1)
+        let entries = Self.basicSettings.filter { $0.texts(self) != $0.texts(HostRoute()) }.map { setting in
+            let value = YAMLNode(.scalar(text: setting.texts(self)[0], isQuoted: setting.form != .truth), at: start)
+            return YAMLEntry(key: setting.path, at: start, value: value)
+        }
+        return YAMLNode(.map(entries + plan.entries), at: start)
+    }
 
     private static let slash = UInt8(ascii: "/")
+
+    private static func withoutFinalSlash(_ path: String) -> String {
+        path.utf8.last == slash ? String(decoding: path.utf8.dropLast(), as: UTF8.self) : path
+    }
 
     private static func normalised(_ host: String) -> String? {
         host.hasPrefix("*.") ? DomainName.normalised(host.dropFirst(2)).map { "*." + $0 } : DomainName.normalised(host)
@@ -55,7 +93,7 @@ public struct HostRoute: SettingItem {
         return "is not a host name; write shop.example.com or *.example.com, without a scheme, port or path"
     }
 
-    @Sendable private static func checkPath(_ path: String) -> String? {
+    @Sendable static func checkPath(_ path: String) -> String? {
         if path.isEmpty { return nil }
         guard path.utf8.first == slash else { return "must start with a slash" }
         guard path.utf8.count <= pathBytesMax else { return "is longer than \(pathBytesMax) bytes" }
@@ -69,7 +107,7 @@ public struct HostRoute: SettingItem {
         return isPlain ? nil : "has an empty segment, \".\" or \"..\""
     }
 
-    @Sendable private static func checkEndpoint(_ name: String) -> String? {
+    @Sendable static func checkEndpoint(_ name: String) -> String? {
         let parts = name.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
         if parts.count == 2, TenantRule.id(parts[0]) != nil { return "does not start with a tenant's name; write TENANT/ENDPOINT" }
         return name.utf8.count > 255 ? "is longer than 255 bytes" : Rule.endpoint(parts[parts.count - 1])

@@ -23,7 +23,9 @@ public struct OperatorEndpoints: Sendable {
             references[owner] = use
             referenceTexts[owner, default: []] += texts
         }
-        for route in config.proxy.routes { add(route.endpointID, "proxy.routes leads to \"\(route.endpointID)\"", [route.host]) }
+        for route in config.proxy.routes {
+            for name in route.otherEndpoints + [route.endpointID] { add(name, "proxy.routes leads to \"\(name)\"", [route.host]) }
+        }
         for port in config.proxy.ports {
             add(port.endpointID, "proxy.ports leads to \"\(port.endpointID)\"", ["\(port.address.numbers.lowerBound)"])
         }

@@ -8,6 +8,8 @@ import PikoText
 enum RouteCheck {
     static let operatorRoutesMax = 16_384
     static let tenantRoutesMax = 64
+    /// Of the plans of one list, in their text form. Every worker holds them.
+    static let planBytesMax = 4 << 20
 
     /// Checks the operator's routes and those of all tenants.
     static func validate(_ config: ServerConfig) throws(ConfigError) {
@@ -34,6 +36,16 @@ enum RouteCheck {
         var seen: Set<[UInt8]> = []
         for (index, route) in routes.enumerated() where !seen.insert(Array((route.host + route.path).utf8)).inserted {
             throw ConfigError("\(key).\(index): \"\(route.host)\(route.path)\" has two routes; remove one")
+        }
+        if routes.reduce(0, { $0 + $1.plan.query.utf8.count }) > planBytesMax {
+            throw ConfigError("\(key): its pages and other optional keys take more than \(planBytesMax >> 20) MiB; shorten or remove some")
+        }
+        guard routes.contains(where: { !$0.plan.redirect.isEmpty }) else { return }
+        let (hosts, places) = (Set(routes.map(\.host)), Set(routes.map { $0.host + $0.path }))
+        for (index, route) in routes.enumerated() {
+            guard RedirectTarget(route.plan.redirect)?.returns(to: route, hosts: hosts, places: places) == true else { continue }
+            let cure = "choose another target, or give that one a route of its own"
+            throw ConfigError("\(key).\(index): the redirect to \"\(route.plan.redirect)\" leads back to this route; \(cure)")
         }
     }
 

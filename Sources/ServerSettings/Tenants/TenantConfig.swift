@@ -191,9 +191,8 @@ public struct TenantConfig: Equatable, Sendable {
         }
         if domains.count > Self.domainsMax { throw ConfigError("\(path).domains: has more than \(Self.domainsMax) domains; remove some") }
         try RouteCheck.validate(routes, "\(path).routes", countMax: RouteCheck.tenantRoutesMax)
-        for route in routes where route.endpointID.contains("/") || id.utf8.count + route.endpointID.utf8.count >= 255 {
-            throw ConfigError(
-                "\(path).routes: \"\(route.endpointID)\" is not one of the tenant's endpoints; write its name without a tenant")
+        for name in routes.flatMap({ [$0.endpointID] + $0.otherEndpoints }) where name.contains("/") || (id + name).utf8.count >= 255 {
+            throw ConfigError("\(path).routes: \"\(name)\" is not one of the tenant's endpoints; write its name without a tenant")
         }
         let text = flattened
         for (key, value) in text where value.utf8.count > Self.valueBytesMax {

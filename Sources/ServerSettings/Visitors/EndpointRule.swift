@@ -86,6 +86,13 @@ public struct EndpointRule: SettingItem {
         return rule
     }
 
+    /// What the rule does to a request, wherever it applies and whichever endpoint serves that.
+    var effect: EndpointRule {
+        var rule = self
+        (rule.match, rule.timeout, rule.affinityText) = ("", .zero, "")
+        return rule
+    }
+
     /// Whether a header's value was copied from the output of `check`.
     var hasMaskedHeader: Bool { (requestHeaders.set + responseHeaders.set).contains { $0.hasSuffix(": \(YAML.hiddenSecret)") } }
 

@@ -25,8 +25,13 @@ final class AccessMap {
 
     private lazy var claimPolicy: ClaimPolicy = ClaimPolicy(config, owners: owners)
     private lazy var routes: [String: [HostRoute]] = Dictionary(grouping: config.proxy.routes, by: \.endpointID)
+    private(set) lazy var plannedRoutes: [OwnedRoute] = config.plannedRoutes
+    /// The routes of each stand-in.
+    private(set) lazy var standIns: [String: [OwnedRoute]] = plannedRoutes.reduce(into: [:]) { all, route in
+        for name in route.standIns { all[name, default: []].append(route) }
+    }
     private lazy var tenantIndex: [String: Int] = Dictionary(zip(config.upstream.tenants.map(\.id), 0...)) { $1 }
-    private lazy var rules: RuleSet<PlainRule> = makeRules()
+    private lazy var ruleSet: RuleSet<PlainRule> = makeRules()
     private var tenantRules: [String: [PlainRule]] = [:]
 
     init(_ config: ServerConfig, owners: OwnerMap, guards: [GuardList], isSuspended: @escaping (String) -> Bool) {
@@ -56,10 +61,21 @@ final class AccessMap {
         facts.kind = offers.kind(ExactName(name)) ?? .http
         facts.claims = (offers.claims[name] ?? []).filter { claimPolicy.objection(to: $0, of: name, isNew: false) == nil }.sorted()
         facts.routes = (routes[name] ?? []) + (tenant?.routes ?? []).filter { $0.endpointID == ownName }
+        facts.standsIn = (standIns[name] ?? []).map { ($0, rules(of: $0.main)) }
         facts.tenant = tenant.map(TenantAccess.init)
-        facts.rules = rules.rules(for: names, tenantRules: tenant.map(ownRules) ?? [], hasDomain: owners.server.hasDomain)
+        facts.rules = ruleSet.rules(for: names, tenantRules: tenant.map(ownRules) ?? [], hasDomain: owners.server.hasDomain)
         facts.hasSuspendedUser = owners.owner(ofEndpoint: name).user.map(isSuspended) ?? false
         return facts
+    }
+
+    func rules(of name: String) -> [any ListedRule] { inForce(at: name).rules }
+
+    /// Why a route leaves the stand-in out.
+    func objection(to standIn: String, of route: OwnedRoute, kind: EndpointKind?) -> StandInObjection? {
+        var facts = EndpointFacts(name: standIn)
+        facts.kind = kind
+        facts.rules = rules(of: standIn)
+        return exposure(of: facts).objection(toServing: route.main, rules(of: route.main))
     }
 
     func affinity(of name: String) -> AffinityChoice { inForce(at: name).preferences.affinity ?? config.proxy.visitors.affinity }
@@ -78,8 +94,8 @@ final class AccessMap {
     private func inForce(at name: String) -> (rules: [PlainRule], preferences: RulePreferences) {
         let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
         let own = tenant(named: NameSearch.tenant(name)).map(ownRules) ?? []
-        let listed = rules.rules(for: names, tenantRules: own, hasDomain: owners.server.hasDomain)
-        return (listed, rules.preferences(for: names, among: listed))
+        let listed = ruleSet.rules(for: names, tenantRules: own, hasDomain: owners.server.hasDomain)
+        return (listed, ruleSet.preferences(for: names, among: listed))
     }
 
     func exposure(of endpoint: EndpointFacts) -> Exposure {

@@ -25,6 +25,9 @@ final class AccessReporter {
         let deadline: Instant = SystemClock.now + AccessReporter.reportTime
         let done: (AccessReport) -> Void
         var remaining: ArraySlice<String>
+        /// Connected or not.
+        var standIns: ArraySlice<(name: String, route: OwnedRoute)>
+        var notes: [String] = []
         var tally = AccessTally()
         private var comparison = WayComparison()
 
@@ -33,9 +36,22 @@ final class AccessReporter {
             self.after = after
             self.done = done
             remaining = before.endpoints[...]
+            standIns = after.plannedRoutes.flatMap { route in route.standIns.map { (name: $0, route: route) } }[...]
         }
 
-        func compare(_ name: String) {
+        var isDone: Bool { remaining.isEmpty && standIns.isEmpty }
+
+        func step() {
+            if let name = remaining.popFirst() { return compare(name) }
+            guard let (name, route) = standIns.popFirst() else { return }
+            let kind = before.offers.kind(ExactName(name))
+            guard let note = RouteReport.note(on: name, of: route, kind: kind, in: after) else { return }
+            let former = before.map.standIns[name]?.first { $0.name == route.name }
+            if note != former.flatMap({ RouteReport.note(on: name, of: $0, kind: kind, in: before.map) }) { notes.append(note) }
+            if notes.count == AccessReporter.notesMax { standIns = [] }
+        }
+
+        private func compare(_ name: String) {
             let oldFacts = before.map.facts(of: name, before.offers)
             let newFacts = after.facts(of: name, before.offers)
             let old = before.map.exposure(of: oldFacts).all
@@ -58,6 +74,7 @@ final class AccessReporter {
     private var jobs: [Job] = []
     private lazy var timer: CallbackTimer = CallbackTimer(parts.loop) { [unowned self] in work() }
 
+    private static let notesMax = 8
     private static let sliceTime = Duration.milliseconds(4)
     private static let pause = Duration.milliseconds(2)
     /// Callers wait only so long for an answer. The report counts the endpoints that are left then.
@@ -92,7 +109,7 @@ final class AccessReporter {
     /// Calls `done` once, now or later.
     func compare(_ before: Baseline, with after: AccessMap, done: @escaping (AccessReport) -> Void) {
         let job = Job(before, after, done: done)
-        if job.remaining.isEmpty { return finish(job) }
+        if job.isDone { return finish(job) }
         jobs.append(job)
         if !timer.isScheduled { timer.schedule(after: Self.pause) }
     }
@@ -100,11 +117,11 @@ final class AccessReporter {
     private func work() {
         guard let job = jobs.first else { return }
         let end = SystemClock.now + Self.sliceTime
-        while let name = job.remaining.popFirst() {
-            job.compare(name)
+        while !job.isDone {
+            job.step()
             if SystemClock.now >= end { break }
         }
-        if job.remaining.isEmpty || SystemClock.now >= job.deadline { finish(jobs.removeFirst()) }
+        if job.isDone || SystemClock.now >= job.deadline { finish(jobs.removeFirst()) }
         if !jobs.isEmpty { timer.schedule(at: SystemClock.now + Self.pause) }
     }
 
@@ -113,6 +130,7 @@ final class AccessReporter {
         report.changes = job.tally.changes
         report.stillOpen = job.tally.stillOpen
         report.stillOpenCount = job.tally.stillOpenCount
+        report.notes = job.notes
         report.unchecked = job.remaining.count
         report.unreachable = parts.records.roster.ids(.unreachable)
         job.done(report)

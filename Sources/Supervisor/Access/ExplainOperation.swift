@@ -17,6 +17,8 @@ struct ExplainOperation: OperationSource {
     let reporter: AccessReporter
     let survey: AgentGuardSurvey
 
+    private static let routesMax = 8
+
     var operations: [Operation] {
         let parameters = [
             Parameter("url", String.self, "An http, https, tls, tcp or udp URL, a host, a port's number, or an endpoint."),
@@ -125,6 +127,8 @@ struct ExplainOperation: OperationSource {
         answer.agents = agents(of: name)
         answer.ways = all.map { WayDocument($0) }
         if answer.agents == 0 { answer.notes.append("No agent is connected. This is the access with an HTTP agent.") }
+        let routes = map.plannedRoutes.lazy.filter { $0.main == name } + (map.standIns[name] ?? [])
+        answer.notes += routes.prefix(Self.routesMax).map { note(on: $0, in: map) }
         guard let easiest = all.easiest else { return answer }
         answer.way = easiest.address.kind
         add(easiest, of: exposure, to: &answer)
@@ -140,8 +144,18 @@ struct ExplainOperation: OperationSource {
         let exposure = self.exposure(of: name, in: reporter.current)
         let entry = exposure.entry(at: address)
         answer.ways = [WayDocument(entry)]
+        if let routeName = resolved.route {
+            let map = reporter.current
+            answer.notes += map.plannedRoutes.filter { $0.name == routeName }.map { note(on: $0, in: map) }
+        }
         add(entry, of: exposure, to: &answer)
         return answer
+    }
+
+    private func note(on route: OwnedRoute, in map: AccessMap) -> String {
+        let kind = reporter.offers().kind
+        let report = RouteReport(route) { map.objection(to: $0, of: route, kind: kind(ExactName($0))) }
+        return "Route \(route.name): \(report.text)"
     }
 
     private func add(_ entry: EntryPoint, of exposure: Exposure, to answer: inout Explanation) {

@@ -85,14 +85,28 @@ final class WorkerConfigurator {
     private func apply(_ process: WorkerProcess, routes: [HostRoute]?) {
         var fields = ControlFields()
         if let routes {
-            for start in stride(from: 0, to: routes.count, by: ControlLimits.hostRoutesMax) {
-                let page = routes[start...].prefix(ControlLimits.hostRoutesMax).map(\.settingText)
+            for page in Self.pages(of: routes.map(\.settingText)) {
                 process.link.send(.hostRoutes(page))
                 noteSent("routes", page.map { ("routes", $0) }, to: process)
             }
             fields.set(.hostRoutes, bytes: [])
         }
         process.link.send(.apply(generation: process.generation), fields: fields)
+    }
+
+    /// Each fits into one message.
+    static func pages(of routes: [String]) -> [[String]] {
+        var pages: [[String]] = []
+        var bytes = 0
+        for text in routes {
+            bytes += text.utf8.count
+            if pages.isEmpty || pages[pages.count - 1].count == ControlLimits.hostRoutesMax || bytes > ControlLimits.hostRoutePageBytesMax {
+                pages.append([])
+                bytes = text.utf8.count
+            }
+            pages[pages.count - 1].append(text)
+        }
+        return pages
     }
 
     /// The configuration without its tenants, and the worker's place.

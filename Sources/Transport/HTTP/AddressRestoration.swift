@@ -52,6 +52,9 @@ enum AddressRestoration {
     }
 
     private static func prefixMapping(_ response: Head, _ bytes: Span<UInt8>, for client: HTTPConnection) -> PrefixMapping? {
+        if let (paths, matchedBytes) = client.routed?.rewrite {
+            return client.withHeadBytes { paths.mapping(for: client.head, $0, matchedBytes: matchedBytes) }
+        }
         guard let stripped = client.withHeadBytes({ StrippedPrefix(client.routed, client.head, $0, edits: client.exchange.edits) }) else {
             return client.withHeadBytes { client.context.settings.servicePath.mapping(for: client.head, $0) }
         }

@@ -32,8 +32,8 @@ public enum ExchangeRules {
         connection.exchange.response.drop(trailers: filter)
     }
 
-    /// Replaces the time that the response's head may take.
-    public static func limit(_ connection: HTTPConnection, responseTimeout: Duration) {
+    /// Replaces the time that the response's head may take. Nil: the usual time.
+    public static func limit(_ connection: HTTPConnection, responseTimeout: Duration?) {
         connection.exchange.ownTimeout = responseTimeout
     }
 

@@ -22,8 +22,13 @@ public enum ConnectionMode: Sendable {
 public struct RoutedRequest: Sendable {
     /// How much of the path is left out.
     public let strippedBytes: Int
+    /// Set if the start of the path is replaced instead, with the length of that part.
+    public let rewrite: (paths: PathRewrite, matchedBytes: Int)?
 
-    public init(strippedBytes: Int) { self.strippedBytes = strippedBytes }
+    public init(strippedBytes: Int, rewrite: (paths: PathRewrite, matchedBytes: Int)? = nil) {
+        self.strippedBytes = strippedBytes
+        self.rewrite = rewrite
+    }
 }
 
 /// How a request is changed on its way.
@@ -107,7 +112,11 @@ public enum HeadWriter {
         output.append(bytes.extracting(head.methodRange))
         output.append(0x20)
         let stripped = rewrite.routed?.strippedBytes ?? 0
-        writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, isBare: rewrite.isPrefixBare, stripping: stripped, into: &output)
+        if rewrite.routed?.rewrite == nil {
+            writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, isBare: rewrite.isPrefixBare, stripping: stripped, into: &output)
+        } else {
+            writeTarget(head, bytes, routed: rewrite.routed, into: &output)
+        }
         output.append(" HTTP/1.1\r\n")
         let isHostKept = rewrite.host.isEmpty
         if !head.contains(.host) || !isHostKept {
@@ -238,8 +247,14 @@ public enum HeadWriter {
     }
 
     /// Appends the target as `writeRequest` writes it.
-    public static func writeTarget(_ head: Head, _ bytes: Span<UInt8>, stripping count: Int = 0, into output: inout ByteBuffer) {
-        writeTarget(head, bytes, prefix: Span(), isBare: false, stripping: count, into: &output)
+    public static func writeTarget(_ head: Head, _ bytes: Span<UInt8>, routed: RoutedRequest? = nil, into output: inout ByteBuffer) {
+        guard let (paths, matchedBytes) = routed?.rewrite else {
+            return writeTarget(head, bytes, prefix: Span(), isBare: false, stripping: routed?.strippedBytes ?? 0, into: &output)
+        }
+        let prefix = paths.servicePath
+        if matchedBytes == 0 { return writeTarget(head, bytes, prefix: prefix.span, isBare: false, stripping: 0, into: &output) }
+        output.append(prefix.span)
+        output.append(bytes.extracting(head.originTarget.dropFirst(matchedBytes)))
     }
 
     static func writeTarget(

@@ -23,6 +23,8 @@ public struct PrefixMapping: Sendable {
     /// Paths below these stay.
     var keptPrefixes: [[UInt8]] = []
     var keptFields: [KnownHeader] = []
+    /// Whether a cookie for a path above the service's prefix gets the public prefix. It would never return otherwise.
+    var takesWiderCookies = false
 
     init(from servicePrefix: [UInt8], to publicPrefix: [UInt8], for request: Head, _ bytes: Span<UInt8>) {
         self.servicePrefix = servicePrefix
@@ -67,7 +69,10 @@ public struct PrefixMapping: Sendable {
         guard let range = HostRestoration.attribute("path=", of: cookie) else { return nil }
         let path = [UInt8](copying: cookie.extracting(range))
         guard path.count > 1, path[0] == Self.slash else { return nil }
-        return mappedAlone(path).map { Change(range: range, path: $0) }
+        let isWider = takesWiderCookies && Self.rest(of: servicePrefix, below: path.last == Self.slash ? path.dropLast() : path) != nil
+        // A final slash on the prefix itself keeps its meaning.
+        let new = mappedAlone(path) ?? (isWider ? mappedAlone(servicePrefix) : nil)
+        return new.map { Change(range: range, path: $0) }
     }
 
     /// The service's path for a URL without a host. Nil if the visitor can resolve the URL as it is.

@@ -23,6 +23,7 @@ struct TunnelExposure {
         facts.kind = offer?.kind ?? .http
         facts.claims = offer?.names ?? []
         facts.routes = proxy.hosts.routes(to: endpoint)
+        facts.standsIn = proxy.hosts.routes(withStandIn: endpoint).map { ($0, visitors.rules(of: $0.main)) }
         facts.tenant = proxy.authentications.tenants.named(NameSearch.tenant(endpoint.name))?.visitorAccess
         facts.rules = visitors.rules(of: endpoint.name)
         entries = Exposure(facts, proxy: proxy.config, owners: proxy.hosts.places.map, providers: visitors.providers).all

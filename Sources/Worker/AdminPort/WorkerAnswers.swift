@@ -151,7 +151,7 @@ final class WorkerAnswers {
 
     private var connectionParts: [() -> JSONValue] {
         let http = connections.all.prefix(ControlLimits.connectionsToldMax).map { one in
-            { [unowned self] in describe(one.listener, client: one.clientHost, state: one.stateName, (one as? ProxyConnection)?.request.target.endpoint) }
+            { [unowned self] in describe(one.listener, client: one.clientHost, state: one.stateName, (one as? ProxyConnection)?.request.target.serving) }
         }
         let streams = connections.streams.values.prefix(ControlLimits.connectionsToldMax - http.count).map { one in
             { [unowned self] in describe(.proxy, client: one.request.origin.peer.hostText, state: "stream", one.request.target.endpoint) }

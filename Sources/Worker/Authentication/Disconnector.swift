@@ -150,7 +150,7 @@ final class Disconnector {
             count.clients = endClients(Self.disconnected) { connection in
                 let request = connection.request
                 let visitor = request.origin.needsAdmission ? request.visit?.visitor?.digests ?? [] : []
-                return request.target.endpoint.map(isMeant) ?? false
+                return [request.target.endpoint, request.target.serving].contains { $0.map(isMeant) ?? false }
                     && (isMeant(request.identity?.digests ?? TokenDigests()) || visitor.contains(where: isMeant))
             }
         }
@@ -180,7 +180,7 @@ final class Disconnector {
         }
         for endpoint in routes.endpointsWithData { endDataConnections(of: endpoint) { isMeant(endpoint, $0, $1) } }
         for client in connections.clients {
-            guard let agent = client.router.route.servedBy, let endpoint = client.request.target.endpoint else { continue }
+            guard let agent = client.router.route.servedBy, let endpoint = client.request.target.serving else { continue }
             if isMeant(endpoint, agent.number, agent.token) { _ = client.revoke(Self.disconnected) }
         }
         return count

@@ -31,7 +31,7 @@ struct HopProof {
         guard let key = keys.first else { return Self.bareFields + Self.tenantField(tenant) }
         var line = ByteBuffer()
         var target = ByteBuffer()
-        HeadWriter.writeTarget(head, bytes, stripping: routed?.strippedBytes ?? 0, into: &target)
+        HeadWriter.writeTarget(head, bytes, routed: routed, into: &target)
         var signed = ByteBuffer()
         NodeProof.writeSigned(
             node: node.span, time: now, method: bytes.extracting(head.methodRange), target: target.span, endpoint: endpoint.span,

@@ -252,7 +252,7 @@ final class ConnectionTable {
 
     /// Says what a drain waits for.
     func logRunning() {
-        let endpoints = clients.compactMap { $0.request.target.endpoint?.name }
+        let endpoints = clients.compactMap { $0.request.target.serving?.name }
         guard !endpoints.isEmpty else { return }
         telemetry.log.info(.server, "waiting for open streams") {
             $0.field("streams", endpoints.count)
@@ -265,7 +265,7 @@ final class ConnectionTable {
     func cutRunning() {
         var endpoints: [String] = []
         for client in clients where !client.mayBeRetried {
-            let endpoint = client.request.target.endpoint?.name ?? ""
+            let endpoint = client.request.target.serving?.name ?? ""
             if client.revoke(HTTPError(status: 503, reason: "draining", cause: .draining)) { endpoints.append(endpoint) }
         }
         guard !endpoints.isEmpty else { return }

@@ -14,6 +14,7 @@ import PikoWire
 
 /// Finds the endpoint of one request.
 struct EndpointResolver {
+    /// The one whose guards the request must pass.
     private(set) var endpoint: Endpoint?
     private(set) var tenant: Tenant?
     /// Set if the request opens a TCP stream.
@@ -28,6 +29,8 @@ struct EndpointResolver {
     private(set) var isRenamed = false
     /// Set if a route or a claim chose the endpoint.
     private(set) var routed: RoutedRequest?
+    /// Set if that route has a plan.
+    private(set) var course: RouteCourse?
     /// Whether the host has no route, so that only an agent's claim chose the endpoint.
     private(set) var isOnlyClaimed = false
     /// Empty unless the server has a domain.
@@ -43,12 +46,16 @@ struct EndpointResolver {
         tenant = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))
     }
 
+    /// The endpoint that gets the request: `endpoint`, or a stand-in of its route. Both have the same owner.
+    @inline(__always)
+    var serving: Endpoint? { course?.standIn ?? endpoint }
+
     /// Nil unless a tenant or a user has the endpoint.
     func owner(_ port: ProxyPort) -> OwnerTag? { tenant?.mark ?? endpoint.flatMap { port.authentications.users.mark(of: $0) } }
 
     /// Tells a sibling or node the endpoint's real name. Empty if the request has it.
     var nameField: [UInt8] {
-        guard isRenamed, routed != nil || asked?.isHost == true, let endpoint else { return [] }
+        guard isRenamed, routed != nil || asked?.isHost == true, let endpoint = serving else { return [] }
         return Array("x-piko-endpoint: ".utf8) + endpoint.ownBytes + [0x0D, 0x0A]
     }
 
@@ -102,19 +109,20 @@ struct EndpointResolver {
         guard let range = EndpointName.hostRange(of: head, bytes: bytes) else { return false }
         let (tenants, path) = (port.authentications.tenants, bytes.extracting(head.path(in: bytes)))
         let target: HostTable.Target
-        var strippedBytes = 0
+        var (matchedBytes, strippedBytes) = (0, 0)
         switch port.hosts.tree.match(host: bytes.extracting(range), path: path) {
         case .route(let index, let pathBytes):
             let route = port.hosts.targets[index]
             target = Self.exactIngress(below: route, head, bytes, port) ?? route
-            if route.stripsPath { strippedBytes = pathBytes }
+            matchedBytes = pathBytes
+            if route.stripsPath, target.plan?.answer == nil { strippedBytes = pathBytes }
         case .otherHost:
             guard port.claimTable.hasHosts,
                 let name = port.claimTable.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self))
             else { return false }
             (target, isOnlyClaimed) = (HostTable.Target(endpoint: name), true)
         case .otherPath: throw Self.noRoute
-        case .ambiguous: throw HTTPError(status: 400, reason: "ambiguous path")
+        case .ambiguous: throw Self.ambiguous
         }
         tenant = target.tenant.isEmpty ? nil : tenants.named(target.tenant)
         guard target.tenant.isEmpty || tenant != nil else { throw Self.noRoute }
@@ -125,7 +133,22 @@ struct EndpointResolver {
             tcp = try TCPUpgrade(head, bytes)
         }
         (endpoint, isRenamed, routed) = (found, true, RoutedRequest(strippedBytes: strippedBytes))
+        if let plan = target.plan { try follow(plan, matchedBytes: matchedBytes, head, bytes) }
         return true
+    }
+
+    /// A stream goes to `endpoint_id` alone, and would get around a route that rewrites or answers.
+    @inline(never)
+    private mutating func follow(_ plan: PreparedPlan, matchedBytes: Int, _ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) {
+        if tcp != nil {
+            guard plan.rewrite == nil, plan.answer == nil else { throw Self.noRoute }
+            return
+        }
+        if let paths = plan.rewrite {
+            if paths.shared.mayBeLeft(by: head, bytes) { throw Self.ambiguous }
+            routed = RoutedRequest(strippedBytes: 0, rewrite: (paths, matchedBytes))
+        }
+        course = RouteCourse(plan, matchedBytes: matchedBytes)
     }
 
     /// The host's own endpoint, if the route is that of a wildcard Ingress and another Ingress has claimed exactly this host.
@@ -139,6 +162,7 @@ struct EndpointResolver {
         return HostTable.Target(endpoint: name)
     }
 
+    private static let ambiguous = HTTPError(status: 400, reason: "ambiguous path")
     private static let noHost = HTTPError(status: 404, reason: "no route or claim for this host", cause: .misdirected)
     private static let otherOwner = HTTPError(status: 404, reason: "this host belongs to another owner", cause: .misdirected)
     private static let noRoute = HTTPError(status: 404, reason: "no route for this path", cause: .misdirected)

@@ -1,5 +1,6 @@
 // The routes of the operator and of all tenants, as a worker looks them up.
 
+import PikoBase
 import PikoConfig
 import PikoMemory
 import PikoServerSettings
@@ -16,8 +17,10 @@ final class HostTable {
         /// Empty if the endpoint has no tenant.
         let tenant: String
         let stripsPath: Bool
+        let plan: PreparedPlan?
 
-        init(endpoint: String, stripsPath: Bool = false) {
+        init(endpoint: String, stripsPath: Bool = false, plan: PreparedPlan? = nil) {
+            self.plan = plan
             self.endpoint = endpoint
             self.stripsPath = stripsPath
             bytes = Array(endpoint.utf8)
@@ -37,6 +40,29 @@ final class HostTable {
     private var serverNames: Set<String> = []
     private var nextServer: OwnHosts?
     private var publicURL = ""
+    /// The plan of each route of `routes`. Other owners' changes keep them, with what they have learned.
+    private var plans: [String: [PreparedPlan?]] = [:]
+    private var duties: [ExactName: RouteDuties] = [:]
+    /// Changes with the routes, which outdates the duties that endpoints have cached.
+    private var version = 0
+
+    /// Costs almost nothing without such routes.
+    @inline(__always)
+    func duties(of endpoint: Endpoint) -> RouteDuties { duties.isEmpty ? [] : cachedDuties(of: endpoint) }
+
+    @inline(never)
+    private func cachedDuties(of endpoint: Endpoint) -> RouteDuties {
+        if endpoint.duties.version != version { endpoint.duties = (version, duties[endpoint.name] ?? []) }
+        return endpoint.duties.value
+    }
+
+    /// The routes in which the endpoint is a stand-in.
+    func routes(withStandIn endpoint: Endpoint) -> [OwnedRoute] {
+        if duties(of: endpoint).isEmpty { return [] }
+        let owners = Set(["", String(decoding: endpoint.tenant, as: UTF8.self)]).sorted()
+        let all = owners.flatMap { owner in (routes[owner] ?? []).map { OwnedRoute($0, tenant: owner) } }
+        return all.filter { $0.standIns.contains(endpoint.name) }
+    }
 
     /// The operator's and the tenant's routes that lead to the endpoint.
     func routes(to endpoint: Endpoint) -> [HostRoute] {
@@ -72,14 +98,19 @@ final class HostTable {
         if next.isEmpty, places.map.server.names == serverNames { return }
         serverNames = places.map.server.names
         let covered = Dictionary(grouping: serverNames, by: Wildcard.oneLabel(covering:))
-        for (owner, own) in exchange(&next, with: [:]) { routes[owner] = own.isEmpty ? nil : own }
-        (tree, targets) = (RouteTree(), [])
+        for (owner, own) in exchange(&next, with: [:]) {
+            routes[owner] = own.isEmpty ? nil : own
+            plans[owner] = own.isEmpty ? nil : own.map { $0.plan.isEmpty ? nil : PreparedPlan(OwnedRoute($0, tenant: owner)) }
+        }
+        (tree, targets, duties) = (RouteTree(), [], [:])
+        version += 1
         for (owner, own) in routes {
-            for route in own {
+            for (route, plan) in zip(own, plans[owner] ?? []) {
                 tree.add(host: route.host, path: route.path, route: targets.count)
                 if !owner.isEmpty { for name in covered[route.host] ?? [] { tree.exemptFromWildcards(name) } }
-                targets.append(
-                    Target(endpoint: owner.isEmpty ? route.endpointID : "\(owner)/\(route.endpointID)", stripsPath: route.stripsPath))
+                let name = owner.isEmpty ? route.endpointID : "\(owner)/\(route.endpointID)"
+                targets.append(Target(endpoint: name, stripsPath: route.stripsPath, plan: plan))
+                for (endpoint, added) in plan?.duties ?? [] { duties[ExactName(endpoint), default: []].formUnion(added) }
             }
         }
     }

@@ -114,6 +114,7 @@ struct RequestPhases {
     /// Whether the phases that the request has passed would pass it again. A token stays good after its key is removed.
     func isStillPermitted(_ port: ProxyPort) -> Bool {
         guard origin.needsAdmission, isRaw || cursor.rawValue > Phase.rules.rawValue, let endpoint = target.endpoint else { return true }
+        if target.course?.isLeftOut(port) == true { return false }
         let all = port.authentications
         if let visitor = visit?.visitor, all.visitors.login?.vouches(for: visitor) == false { return false }
         // A server without owners leaves open connections alone, as the original does.
@@ -183,7 +184,7 @@ struct RequestPhases {
     }
 
     /// The endpoint whose traffic this is. The node that sent a request counts it.
-    var countedEndpoint: Endpoint? { origin.isNode ? nil : target.endpoint }
+    var countedEndpoint: Endpoint? { origin.isNode ? nil : target.serving }
 
     /// Runs phases from the cursor on. A phase that waits runs again, unless it has moved the cursor.
     mutating func run(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Outcome {
@@ -205,6 +206,31 @@ struct RequestPhases {
         userLogin = nil
         giveBack(port, withRate: true)
         return true
+    }
+
+    /// Admits the request to the next endpoint of its route, without another pass. Nil if none is left.
+    mutating func moveOn(_ client: ProxyConnection) -> Admitted? {
+        guard let course = target.course, course.moveOn(client.port) else { return nil }
+        return admitToServing(client)
+    }
+
+    @inline(never)
+    private mutating func begin(_ course: RouteCourse, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Outcome {
+        let port = client.port
+        let hasEndpoint = course.begin(head, bytes, affinity: affinity ?? port.config.visitors.affinity, address: address, port)
+        return hasEndpoint ? .admitted(admitToServing(client)) : .unroutable(.noAgent)
+    }
+
+    /// The timeout and the affinity are the serving endpoint's. The next worker compares the proof with that one's rules.
+    private mutating func admitToServing(_ client: ProxyConnection) -> Admitted {
+        guard let endpoint = target.serving else { preconditionFailure("a route has an endpoint") }
+        let port = client.port
+        let serving = port.authentications.visitors.policy(of: endpoint, target.tenant)
+        affinity = serving?.affinity
+        ExchangeRules.limit(client, responseTimeout: serving?.timeout)
+        if visit == nil, serving?.rules.isEmpty == false, let judged = policy(port) { visit = Visit(judged, address: address) }
+        visit?.standInPolicy = target.course?.standIn == nil ? nil : serving
+        return Admitted(endpoint, origin, isUnknown: false)
     }
 
     /// `withRate`: the request will draw again.
@@ -261,6 +287,7 @@ struct RequestPhases {
         case .pace:
             return try keepPace(client)
         case .localAnswer:
+            if let answer = target.course?.answer(head, bytes) { return .answer(answer) }
             if let line = StrippedPrefix.slashRedirect(target.routed, head, bytes) { return .answer(OwnAnswer(status: 302, fields: line)) }
             if origin.needsAdmission { try CDNLoop.check(head, bytes) }
             guard origin.needsAdmission, MaxForwards.isSpent(head, bytes) else { break }
@@ -279,6 +306,7 @@ struct RequestPhases {
             cursor = .end
             return .awaitAnswer
         case .end:
+            if let course = target.course { return begin(course, client, head, bytes) }
             guard let endpoint = target.endpoint else { preconditionFailure("the origin phase names an endpoint or throws") }
             return .admitted(Admitted(endpoint, origin, isUnknown: mustSearch && target.choice == AskedName.Choice.none))
         }

@@ -4,6 +4,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoDocuments
+import PikoMemory
 import PikoServerSettings
 import PikoWire
 
@@ -91,6 +92,12 @@ struct URLResolver {
         try target.read(head, request.span, isOurs: false, last: nil, port)
         _ = target.allowSimilar(head, port)
         answer.way = target.routed == nil ? .name : target.isOnlyClaimed ? .claim : .route
+        resolved.route = target.course?.plan.name
+        if target.routed?.rewrite != nil || target.routed?.strippedBytes ?? 0 > 0 {
+            var path = ByteBuffer()
+            HeadWriter.writeTarget(head, request.span, routed: target.routed, into: &path)
+            answer.notes.append("The service gets the path \(String(decoding: [UInt8](copying: path.span), as: UTF8.self)).")
+        }
         let similar = question.similar.map { RemoteEntry(node: $0, listeners: 1) }
         let tenants = port.authentications.tenants
         switch target.asked?.choose(similar, isTenant: { tenants.named($0) != nil }) {

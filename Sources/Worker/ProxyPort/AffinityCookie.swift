@@ -1,5 +1,5 @@
 // The cookie that ties a client to an agent: `piko-agent-ENDPOINT=SESSION-LISTENER`, all in hexadecimal. Endpoints that share a host each
-// have their own.
+// have their own. `piko-agent-lot=NUMBER` keeps a client on its side of a route's split.
 
 import PikoBase
 import PikoConfig
@@ -13,6 +13,7 @@ import PikoWire
 /// Reads and writes that cookie.
 enum AffinityCookie {
     private static let prefix = Array("piko-agent".utf8)
+    private static let lotName = prefix + "-lot".utf8
 
     private static func name(_ endpoint: Endpoint) -> [UInt8] {
         if endpoint.cookieName.isEmpty { endpoint.cookieName = prefix + "-\(String(endpoint.agentKey >> 32, radix: 16))".utf8 }
@@ -25,7 +26,7 @@ enum AffinityCookie {
         case .off: return .none
         case .address: return client.clientAddress.ip.map { .client(AgentRegion.key($0.bytes.span)) } ?? .none
         case .cookie:
-            guard let endpoint = client.request.target.endpoint, client.head.contains(.cookie) else { return .none }
+            guard let endpoint = client.request.target.serving, client.head.contains(.cookie) else { return .none }
             return client.withHeadBytes { read(name(endpoint), client.head, $0) ?? .none }
         }
     }
@@ -72,14 +73,26 @@ enum AffinityCookie {
 
     /// The field line that ties the client to the agent. Empty if its cookie is up to date.
     static func field(for client: ProxyConnection, agent: ServingAgent) -> [UInt8] {
-        guard let endpoint = client.request.target.endpoint else { return [] }
+        guard let endpoint = client.request.target.serving else { return [] }
         let given = affinity(of: client, by: .cookie)
         if given == .agent(session: UInt32(agent.number >> 32), listener: agent.traits.listener) { return [] }
         // The listener of a session at another node is unknown here, and the client's cookie may name it.
         if agent.place == nil, given != .none { return [] }
         let value = "\(AgentTable.text(agent.number))-\(String(agent.traits.listener, radix: 16))"
+        return field(name(endpoint), value, for: client)
+    }
+
+    /// The number that the client drew earlier.
+    static func lot(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Int? {
+        guard case .agent(let number, _)? = read(lotName, head, bytes), number < EndpointOrder.lots else { return nil }
+        return Int(number)
+    }
+
+    static func field(for client: ProxyConnection, lot: Int) -> [UInt8] { field(lotName, String(lot, radix: 16), for: client) }
+
+    private static func field(_ name: [UInt8], _ value: String, for client: ProxyConnection) -> [UInt8] {
         let attributes = attributes(client.port.config.visitors.sameSite, isSecure: usesHTTPS(client))
-        return Array("Set-Cookie: ".utf8) + name(endpoint) + "=\(value); Path=/; HttpOnly; \(attributes)\r\n".utf8
+        return Array("Set-Cookie: ".utf8) + name + "=\(value); Path=/; HttpOnly; \(attributes)\r\n".utf8
     }
 
     /// A shared cache would hand the cookie to every visitor.

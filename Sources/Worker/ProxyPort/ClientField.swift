@@ -20,7 +20,7 @@ enum ClientField {
         let port = client.port
         let isSticky = client.request.affinity ?? port.config.visitors.affinity != .off
         let isJudged = client.forwarding != .append
-        guard isSticky || isJudged, let endpoint = client.request.target.endpoint else { return [] }
+        guard isSticky || isJudged, let endpoint = client.request.target.serving else { return [] }
         guard traits.isHTTPListener || isForeignListener(client, traits, endpoint) else { return [] }
         if !isSticky, !port.entrances.trustsProxies { return client.clientHost.isEmpty ? [] : plainLine(of: endpoint, port) }
         guard let address = client.request.visit?.address ?? client.clientAddress.ip else { return [] }

@@ -27,7 +27,7 @@ struct CookieGuard {
     mutating func drops(_ cookie: Span<UInt8>, for client: ProxyConnection) -> Bool {
         let port = client.port
         let domains = CookieDomain.all(in: cookie)
-        guard !domains.isEmpty, let endpoint = client.request.target.endpoint else { return false }
+        guard !domains.isEmpty, let endpoint = client.request.target.serving else { return false }
         let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
         let owners = port.hosts.places.map
         let owner = owners.owner(ofEndpoint: endpoint.name)
@@ -50,7 +50,7 @@ struct CookieGuard {
 
     private func warn(of domain: [UInt8], isDropped drops: Bool, _ client: ProxyConnection) {
         client.port.telemetry.log.warn(.proxy, "a service set a cookie for a domain that other tenants share") {
-            $0.field("endpoint-id", client.request.target.endpoint?.name ?? "")
+            $0.field("endpoint-id", client.request.target.serving?.name ?? "")
             $0.field("domain", String(decoding: domain.prefix(255), as: UTF8.self))
             $0.field("hint", drops ? "it was dropped; remove its Domain attribute" : "set proxy.drop_shared_cookies to drop such cookies")
         }

@@ -33,7 +33,7 @@ struct ExchangeReport: ~Copyable {
         // A sibling that relayed the request never learns this reason.
         if let reason = summary.reason, telemetry.accessLog.refusals.isDue(client.context.loop.now) {
             telemetry.log.warn(.proxy, "response refused") {
-                if let endpoint = client.request.target.endpoint { $0.field("endpoint-id", endpoint.name) }
+                if let endpoint = client.request.target.serving { $0.field("endpoint-id", endpoint.name) }
                 $0.field("err", reason)
             }
         }
@@ -45,7 +45,7 @@ struct ExchangeReport: ~Copyable {
         telemetry.requestFinished(client.head.method, judged, client.request.countedEndpoint, client.trace, counted: counted)
         // After the request is counted: that marks its endpoint as known, even if the route has just been forgotten.
         if !isNode, !summary.wasUpgraded, let cause = judged.failure, !Self.isSentToAdminHost(client) {
-            telemetry.requestFailed(cause, client.request.target.endpoint, wasCut: judged.wasCut) { Self.example(client) }
+            telemetry.requestFailed(cause, client.request.target.serving, wasCut: judged.wasCut) { Self.example(client) }
         }
         counted = .all
         guard telemetry.accessLog.isEnabled else { return }
@@ -58,6 +58,16 @@ struct ExchangeReport: ~Copyable {
         }
         responseFields = []
         responseBytes.removeAll()
+    }
+
+    /// The request goes on to another endpoint of its route. For alerts, it has failed at the one that it leaves.
+    static func movedOn(_ client: ProxyConnection, from endpoint: Endpoint?, after error: HTTPError) {
+        guard let endpoint, let cause = error.cause else { return }
+        client.port.telemetry.requestMovedOn(from: endpoint, status: error.status, cause) {
+            var example = example(client)
+            example.status = error.status
+            return example
+        }
     }
 
     /// A browser has tried a site's connection for `admin.host`. It now opens a new one, so nothing has failed.
@@ -87,7 +97,7 @@ struct ExchangeReport: ~Copyable {
 
     /// Tells the `StallWatch` how long an agent of this worker took. Call it before the router forgets the agent.
     static func noteWait(_ client: ProxyConnection) {
-        guard client.router.route.servedBy != nil, let endpoint = client.request.target.endpoint else { return }
+        guard client.router.route.servedBy != nil, let endpoint = client.request.target.serving else { return }
         let (telemetry, summary, now) = (client.port.telemetry, client.summary, client.context.loop.now)
         if let firstByte = summary.firstByte, summary.status != 504 {
             telemetry.stalls.answered(endpoint.name, after: firstByte - summary.waitBegan, at: now)
@@ -119,7 +129,7 @@ struct ExchangeReport: ~Copyable {
             summary.reason = "several tenants have the endpoint, and the request names none"
         }
         return AccessEntry(
-            client: client.clientAddress, endpoint: client.request.target.endpoint, token: client.request.identity,
+            client: client.clientAddress, endpoint: client.request.target.serving, token: client.request.identity,
             way: client.router.route.way, trace: client.trace, summary: summary, duration: client.context.loop.now - summary.started,
             number: client.trace.isKnown ? client.trace.low : client.context.traceNumbers.next(), isHTTP2: client.http2 != nil,
             grpcStatus: client.http2?.stream.grpcStatus)

@@ -161,7 +161,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         return RouteNeeds(
             isTCP: isTCP, becomesStream: isTCP || head.upgradePresent, mayLeaveTLS: isTCP && ZeroCopy.isPermitted(by: self),
             needsGRPC: head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) },
-            needsStreamListener: isTCP && request.needsStreamListener(port), refusesOtherKinds: !isTCP && request.refusesOtherKinds(port),
+            needsStreamListener: isTCP && request.needsStreamListener(port),
+            refusesOtherKinds: !isTCP && (request.refusesOtherKinds(port) || request.target.course?.standIn != nil),
             isRepeatable: head.method.isIdempotent, isRetry: summary.attempts > 0, hasBody: hasBodyToSend, isMovable: isMovable,
             isSticky: mode != .off && !isTCP, affinity: mode == .off ? .none : AffinityCookie.affinity(of: self, by: mode))
     }
@@ -189,7 +190,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     func send(toNode upstream: HTTPUpstream) {
         visitMark.begin(self)
-        let endpoint = request.target.endpoint
+        let endpoint = request.target.serving
         let proof = withHeadBytes {
             port.hopProof.fields(
                 head, $0, endpoint: endpoint?.bytes ?? [], tenant: endpoint?.tenant ?? [], owner: request.target.owner(port),
@@ -253,19 +254,38 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             if route.machine.hasWaited, request.searchAgain(port) { return runPhases() }
             port.telemetry.withoutUpstream()
             let cause = request.target.choice == .severalTenants ? .ambiguousEndpoint : Blame(route, port).withoutRoute
-            respondError(status: 502, "no available upstreams", cause: cause)
+            fail(HTTPError(status: 502, reason: "no available upstreams", cause: cause), refusal)
         case .timedOut:
-            respondError(HTTPError.routingTimeout.with(route.nodes.waiting != nil ? .nodeUnreachable : .agentBusy))
+            fail(HTTPError.routingTimeout.with(route.nodes.waiting != nil ? .nodeUnreachable : .agentBusy), refusal)
         case .unreached where route.unreachedError.cause == .wrongKind: respondError(route.unreachedError)
         case .unreached:
             // The sibling or node that sent the request may know other agents.
-            if comesFromOurs { respondUnreached(route.unreachedError) } else { respondError(route.unreachedError, by: .service) }
+            if comesFromOurs { respondUnreached(route.unreachedError) } else { fail(route.unreachedError, refusal) }
         case .backToSibling: decline()
         case .backToNode:
             report.isDeclined = true
             port.telemetry.nodeRequestDeclined()
             declineForNode()
         }
+    }
+
+    /// The client gets the error, unless its route has another endpoint or a page for outages.
+    private func fail(_ error: HTTPError, _ refusal: RouteRefusal) {
+        let course = request.target.course
+        let left = request.target.serving
+        course?.failed(for: error.cause, refusal, at: context.loop.now)
+        if let next = request.moveOn(self) {
+            ExchangeReport.movedOn(self, from: left, after: error)
+            router.finish()
+            router.reset()
+            restartRoutingTime()
+            return router.start(next, for: self)
+        }
+        guard var page = course?.plan.unavailable, !head.isGRPC else {
+            return respondError(error, by: refusal == .unreached ? .service : .gateway)
+        }
+        page.cause = error.cause
+        page.send(on: self)
     }
 
     // MARK: Responses and ends
@@ -287,7 +307,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         Visit.editResponse(self, head, bytes)
         if affinityMode == .cookie { AffinityCookie.keepPrivate(head, bytes, for: self, isSetHere: setsCookie) }
-        if isChosenByHeader, summary.firstByte != nil, status != 101 { EndpointVary.add(to: &responseEdits, of: head, bytes) }
+        if isChosenByHeader, summary.firstByte != nil, status != 101 { VaryNames.endpoint.add(to: &responseEdits, of: head, bytes) }
+        request.target.course?.editResponse(head, bytes, status: status, for: self)
         if port.telemetry.accessLog.keepsResponses, !isRelayed { report.keep(head, bytes) }
     }
 

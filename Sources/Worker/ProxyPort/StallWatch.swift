@@ -86,7 +86,7 @@ struct StallWatch {
 extension StallWatch.Wait {
     /// Nil unless one of this worker's agents has the whole request and owes its response. Other workers and nodes judge their own.
     init?(_ client: ProxyConnection) {
-        guard let agent = client.router.route.servedBy, let endpoint = client.request.target.endpoint, client.summary.status == 0,
+        guard let agent = client.router.route.servedBy, let endpoint = client.request.target.serving, client.summary.status == 0,
             !client.hasBodyToSend, !client.head.isGRPC, !client.isRouting
         else { return nil }
         let isSilent = agent.place.flatMap(client.port.agents.load)?.traits.contains(.silent) ?? false

@@ -139,8 +139,12 @@ struct CarrierChoice {
     private func mayDecline(_ agent: AgentPlace?) -> Bool {
         // Asking costs a round trip to the agent. Outside a cluster, a sibling knows the same agents as this worker.
         let senderMayKnowOthers = origin.hop != .none || origin.isRelayed && !port.nodes.isEmpty
-        guard port.agents.agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty || senderMayKnowOthers else { return false }
-        guard let traits = agent.flatMap(port.agents.load)?.traits else { return false }
+        let isOfRoute = !needs.isTCP && port.hosts.duties(of: endpoint).contains(.reportsUnreached)
+        guard isOfRoute || port.agents.agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty || senderMayKnowOthers else {
+            return false
+        }
+        // The session of a foreign data connection is elsewhere. Only our HTTP listeners name visitors, and those all report.
+        guard let traits = agent.flatMap(port.agents.load)?.traits else { return isOfRoute && endpoint.dataNamesVisitors }
         // A TCP listener would never ask for a body that is held back.
         return traits.contains(.saysUnreached) && (needs.isTCP || !traits.contains(.tcp))
     }

@@ -18,7 +18,7 @@ final class ClosedVisitors {
     func review(_ clients: [any EndpointClient]) {
         closed = [:]
         for client in clients where client.hasClosedStream && !client.request.drawn.isEmpty {
-            if let endpoint = client.request.target.endpoint { closed[endpoint.name, default: []].append(client) }
+            if let endpoint = client.request.target.serving { closed[endpoint.name, default: []].append(client) }
         }
         for name in closed.keys.shuffled().prefix(Self.lookupsMax) { port.streams.findRoute(of: name.text) }
     }

@@ -42,6 +42,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
     /// The version of the record of tenants' names that the policy has.
     /// The record of the names that tenants' files own, and the one that `knownPolicy` was made with.
     var tenantNames: () -> [UInt8]? = { nil }
+    var routeReports: () -> (OwnedRoute) -> RouteReport = { { RouteReport($0) { _ in nil } } }
     private var knownNames: [UInt8]?
     /// Names that workers have to be told about.
     private var changedNames: Set<ClaimName> = []

@@ -46,15 +46,18 @@ struct ClaimOperations: OperationSource {
     }
 
     private var routes: [RouteDocument] {
-        func document(_ route: HostRoute, endpoint: String) -> RouteDocument {
+        let report = keeper.routeReports()
+        func document(_ route: HostRoute, tenant: String) -> RouteDocument {
+            let owned = OwnedRoute(route, tenant: tenant)
             var document = RouteDocument()
-            document.target = Self.target(.route, route.host + route.path, endpoint: endpoint)
+            document.target = Self.target(.route, owned.name, endpoint: owned.main)
             document.stripsPath = route.stripsPath ? true : nil
+            if !route.plan.isEmpty { report(owned).add(to: &document) }
             return document
         }
-        var all = keeper.config.proxy.routes.map { document($0, endpoint: $0.endpointID) }
+        var all = keeper.config.proxy.routes.map { document($0, tenant: "") }
         for tenant in keeper.config.upstream.tenants {
-            all += tenant.routes.map { document($0, endpoint: "\(tenant.id)/\($0.endpointID)") }
+            all += tenant.routes.map { document($0, tenant: tenant.id) }
         }
         return all
     }

@@ -190,7 +190,7 @@ struct RuleCheck {
     func isPublic(_ rule: PreparedRule, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
         guard !rule.config.login.publicPaths.isEmpty else { return false }
         var sent = ByteBuffer()
-        HeadWriter.writeTarget(head, bytes, stripping: target.routed?.strippedBytes ?? 0, into: &sent)
+        HeadWriter.writeTarget(head, bytes, routed: target.routed, into: &sent)
         return rule.isPublic(path: Array([UInt8](copying: sent.span).prefix { $0 != UInt8(ascii: "?") }))
     }
 

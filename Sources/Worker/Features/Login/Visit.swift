@@ -9,6 +9,8 @@ import PikoWire
 /// One request that rules or a login concern. Other requests have none.
 final class Visit {
     let policy: EndpointPolicy
+    /// Set while a stand-in of the route has the request. `policy` has all of its rules.
+    var standInPolicy: EndpointPolicy?
     /// The client's address, as the worker that has the client saw it.
     let address: IPAddress?
     var visitor: Visitor?
@@ -32,7 +34,8 @@ final class Visit {
 
     /// Nil if the next worker has nothing to know.
     var proof: VisitProof? {
-        policy.rules.isEmpty && visitor == nil ? nil : VisitProof(digest: policy.digest, address: address, visitor: visitor)
+        if policy.rules.isEmpty, visitor == nil, standInPolicy == nil { return nil }
+        return VisitProof(digest: (standInPolicy ?? policy).digest, address: address, visitor: visitor)
     }
 
     // MARK: The request
@@ -106,7 +109,7 @@ final class Visit {
     /// Tells an agent with rules of its own who the visitor is: `visitor KEY ADDRESS SUBJECT EMAIL DOMAIN -`. Without it, the agent refuses.
     private static func statement(_ client: ProxyConnection) -> [UInt8] {
         let port = client.port
-        guard let endpoint = client.request.target.endpoint else { return [] }
+        guard let endpoint = client.request.target.serving else { return [] }
         // Without a cluster key, anybody at a node's address could name any client.
         guard client.request.origin.hop == .none || client.request.origin.isNode && port.hopProof.isKeyed else { return [] }
         let (address, visitor) = (client.request.visit?.address ?? client.clientAddress.ip, client.request.visit?.visitor)

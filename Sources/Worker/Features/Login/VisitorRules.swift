@@ -25,7 +25,7 @@ final class VisitorRules {
     private var reader = GuardList.Reader()
     private var next: RulesConfig?
     /// Changes with every configuration, which outdates the policies that endpoints have cached.
-    private var version = 0
+    private(set) var version = 0
     private let nodeKey: MessageAuthentication
 
     /// `nodeKey` lasts for the node's life, upgrades included.

@@ -57,7 +57,7 @@ final class VisitReporter {
 
         @inline(__always)
         init?(_ request: borrowing RequestPhases) {
-            guard request.origin.needsAdmission, let target = request.target.endpoint else { return nil }
+            guard request.origin.needsAdmission, let target = request.target.serving else { return nil }
             endpoint = ObjectIdentifier(target)
             address = request.address
             isUserLogin = request.userLogin != nil
@@ -119,7 +119,7 @@ final class VisitReporter {
 
     @inline(never)
     private func newEntry(for key: Key, of request: borrowing RequestPhases) -> Entry? {
-        guard let endpoint = request.target.endpoint, let visitor = request.principal?.text else { return nil }
+        guard let endpoint = request.target.serving, let visitor = request.principal?.text else { return nil }
         let report = VisitReport(visitor: visitor, endpoint: endpoint.name, address: request.address?.description ?? "unknown")
         return resume(Entry(key, endpoint, report))
     }

@@ -1,14 +1,18 @@
-// Keeps requests below the path of the service's URL.
+// Keeps requests below the path of a service's URL, or of a route's `rewrite`. Pure.
 
 internal import PikoMemory
 internal import PikoText
-internal import PikoWire
 
-struct SharedPath {
-    let prefix: String
-    let rewrite: OriginRewrite?
+public struct SharedPath: Sendable {
+    private let prefix: String
+    private let rewrite: OriginRewrite?
 
-    func mayBeLeft(by head: Head, _ bytes: Span<UInt8>) -> Bool {
+    public init(prefix: String, rewrite: OriginRewrite?) {
+        self.prefix = prefix
+        self.rewrite = rewrite
+    }
+
+    public func mayBeLeft(by head: Head, _ bytes: Span<UInt8>) -> Bool {
         let target = head.originTarget
         let end = firstIndex(of: UInt8(ascii: "?"), in: bytes, range: target)
         if PathClimb.isPossible(in: bytes.extracting(target.lowerBound..<end)) { return true }

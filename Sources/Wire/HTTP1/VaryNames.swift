@@ -3,12 +3,19 @@
 import PikoMemory
 
 /// Adds those headers to a response's `Vary` (RFC 9110 section 12.5.5).
-public enum EndpointVary {
-    private static let names = "x-piko-endpoint, x-piko-tenant-id\r\n"
-    private static let line = Array("Vary: \(names)".utf8)
+public struct VaryNames: Sendable {
+    public static let endpoint = VaryNames("x-piko-endpoint, x-piko-tenant-id")
+
+    private let names: String
+    private let line: [UInt8]
+
+    public init(_ names: String) {
+        self.names = names + "\r\n"
+        line = Array("Vary: \(self.names)".utf8)
+    }
 
     /// Writes one line with the service's values too, because nginx before 1.23 reads only the last line.
-    public static func add(to edits: inout ResponseRewrite, of head: borrowing Head, _ bytes: Span<UInt8>) {
+    public func add(to edits: inout ResponseRewrite, of head: borrowing Head, _ bytes: Span<UInt8>) {
         var merged: [UInt8] = []
         var replaced: [Int] = []
         for field in head.fields where equalsIgnoringCase(bytes, field.name, "vary") {
