@@ -72,6 +72,8 @@ public struct OwnAnswer: Sendable {
     public var body: [UInt8]
     /// Set if the answer refuses the request.
     public var cause: FailureCause?
+    /// Whether it is a route's own page.
+    public var isPlanned = false
 
     public init(status: Int, fields: [UInt8], body: [UInt8] = [], cause: FailureCause? = nil) {
         self.status = status
@@ -84,6 +86,7 @@ public struct OwnAnswer: Sendable {
     public func send(on connection: HTTPConnection) {
         guard connection.state == .routing || connection.state == .exchanging else { return }
         connection.summary.cause = cause
+        connection.summary.isPlanned = isPlanned
         connection.responseEdits.fields += fields
         connection.respond(status: status, contentType: "", body: body.span)
     }

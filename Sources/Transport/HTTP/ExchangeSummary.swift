@@ -51,6 +51,8 @@ public struct ExchangeSummary: Sendable {
     public var attempts = 0
     /// The cause that was found where the request failed; nil: `failure` derives it.
     public var cause: FailureCause?
+    /// Whether the configuration asks for this answer, so that no status makes it a failure.
+    public var isPlanned = false
 
     public init() {}
 
@@ -81,7 +83,7 @@ public struct ExchangeSummary: Sendable {
         case .client: return .clientLeft
         case .service: return reason == nil ? .serviceDisconnected : .invalidResponse
         case .gateway where status == 408: return .clientTimeout
-        case .gateway: return status >= 400 ? .invalidRequest : nil
+        case .gateway: return status >= 400 && !isPlanned ? .invalidRequest : nil
         case .completed: return status >= 500 ? .serviceError : nil
         }
     }

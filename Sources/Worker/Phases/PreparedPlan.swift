@@ -74,7 +74,9 @@ final class PreparedPlan {
             default: "text/plain; charset=utf-8"
             }
         let caching = status >= 500 ? "Cache-Control: no-store\r\n" : ""
-        return OwnAnswer(status: status, fields: Array("Content-Type: \(type)\r\n\(caching)".utf8), body: Array(text.utf8))
+        var page = OwnAnswer(status: status, fields: Array("Content-Type: \(type)\r\n\(caching)".utf8), body: Array(text.utf8))
+        page.isPlanned = true
+        return page
     }
 
     /// What the route asks of each of its endpoints.

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import http.client
 import json
 import os
 import re
@@ -34,6 +35,7 @@ ns 60 A 127.0.0.1
 piko 60 A {SERVER}
 *.piko 60 A {SERVER}
 _acme-challenge.piko 60 NS piko
+www 60 A {SERVER}
 elsewhere 60 A 127.0.0.9
 """
 UNBOUND = """server:
@@ -166,6 +168,16 @@ def test_pebble_issues_before_the_first_visitor_gives_up(tmp_path, new_node, rea
         print(f"\nthe first visitor waited {time.monotonic() - started:.1f} s")
         assert not node.logged("cannot get a certificate") and metric(node, "piko_acme_challenges_total") >= 2
         assert ("validate w/ HTTP" in log.read_text()) == (challenge == "http-01")
+
+
+def test_pebble_issues_for_a_host_that_only_redirects(tmp_path, new_node):
+    route = {"host": "www.example.org", "endpoint_id": "web", "redirect": "https://example.org"}
+    with pebble(tmp_path) as (context, _):
+        node = public_node(new_node, config(tmp_path, proxy={"routes": [route]}))
+        issued(node, route["host"])
+        with contextlib.closing(http.client.HTTPSConnection(route["host"], context=context)) as client:
+            client.request("GET", "/a?b")
+            assert client.getresponse().getheader("Location") == "https://example.org/a?b"
 
 
 def test_pebble_issues_a_wildcard_behind_unbound(tmp_path, new_node):

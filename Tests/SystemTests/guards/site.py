@@ -86,7 +86,7 @@ class Row:
             return f"{self.endpoint('other')}.{self.owner.domain}"
         if kind == "header":
             return f"forward.{DOMAIN}"
-        if kind in ("route", "claim"):
+        if kind in ("route", "claim", "stand-in"):
             return f"{protocol}.{self.name}.{kind}.test"
         return f"{self.endpoint(protocol)}.{DOMAIN if kind == 'inference' else self.owner.domain}"
 
@@ -109,7 +109,10 @@ class Row:
         return self.guard.pattern.format(name=self.name) or self.qualified(f"{self.name}-*")
 
     def routes(self):
-        return [{"host": self.host("route", one), "endpoint_id": self.qualified(self.endpoint(one))} for one in ("http", "tls")]
+        """No agent serves the endpoint for which the row's own stands in."""
+        plain = [{"host": self.host("route", one), "endpoint_id": self.qualified(self.endpoint(one))} for one in ("http", "tls")]
+        main, own = (self.qualified(self.endpoint(one)) for one in ("main", "http"))
+        return [*plain, {"host": self.host("stand-in", "http"), "endpoint_id": main, "fallback": [own]}]
 
     def ports(self):
         def entry(number, kind, **keys):

@@ -51,6 +51,7 @@ class Guard:
     # ---- Who gets in. None stands for the value of the column's fallback. ----
     host: Needs = ANYONE
     claim: Needs | None = None
+    stand_in: Needs | None = None
     header: Needs | None = None
     connect: Needs = TOKEN
     connect_to_page: Needs | None = None

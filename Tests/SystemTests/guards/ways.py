@@ -30,6 +30,7 @@ class Column(enum.Enum):
     """Ways that the manual treats alike. Each has its field of a `Guard`, and the column that applies if that field is None."""
 
     HOST = ("host", None)
+    STAND_IN = ("stand_in", "HOST")
     CLAIM = ("claim", "HOST")
     HEADER = ("header", "HOST")
     CONNECT = ("connect", None)
@@ -232,6 +233,7 @@ WAYS = [
     Way("the usual host, by HTTP/2", Column.HOST, "http", "name", "https", request_by_http2),
     Way("the usual host, by WebSocket", Column.HOST, "http", "name", "https", open_websocket),
     Way("a route", Column.HOST, "http", "route", "https", request),
+    Way("a route in which it stands in", Column.STAND_IN, "http", "route", "https", request, host="stand-in"),
     Way("a claimed host", Column.CLAIM, "http", "claim", "https", request),
     Way("x-piko-endpoint", Column.HEADER, "http", "header", "https", request),
     Way("x-piko-endpoint at another host of the tenant", Column.HEADER, "http", "header", "https", request, host="other"),

@@ -1,0 +1,255 @@
+"""Routes that split, choose by a header, rewrite and answer, on three nodes with TLS (docs/routes.md)."""
+# ruff: noqa: F811
+
+import json
+import threading
+from collections import Counter
+
+import pytest
+
+from peer.http1 import Connection, wait_until
+from programs import BIN, scaled
+from support.domain import succeeds
+from support.joined import DEADLINE, DOMAIN
+from support.routes import gateway, shared_gateway  # noqa: F401
+
+HOST = "api.example.org"
+OFFICE = {"allow": ["127.0.0.0/24"]}
+STRANGER = "127.0.9.9"
+RAW = [("Connection", "Upgrade"), ("Upgrade", "piko-raw/1")]
+
+
+def route(endpoint, **keys):
+    return {"host": HOST, "endpoint_id": endpoint, **keys}
+
+
+def visit(gateway, node, source, target="/", headers=()):
+    with Connection(node.address, DEADLINE, source=source) as client:
+        client.socket = gateway.cluster.context.wrap_socket(client.socket, server_hostname=HOST)
+        return client.request(target=target, host=HOST, headers=headers)
+
+
+def test_a_share_holds_at_every_node(gateway):
+    gateway.site("ada-share", 0)
+    gateway.site("ada-share", 0)
+    gateway.site("ada-share-next", 1)
+    gateway.apply(route("ada-share", split={"ada-share-next": 10}), endpoints=[])
+    gateway.expect(HOST, "ada-share", "ada-share-next")
+    count, margin = scaled(5_000, 1_000), scaled(0.02, 0.05)
+    for node in gateway.nodes:
+        found = gateway.tally(node, HOST, count)
+        assert set(found) == {"ada-share", "ada-share-next"} and abs(found["ada-share-next"] / count - 0.1) <= margin, found
+
+
+@pytest.mark.parametrize("affinity", ["cookie", "address"])
+def test_a_growing_share_fails_no_request_and_moves_no_sticky_visitor_back(gateway, affinity):
+    old, new = f"ada-{affinity}", f"ada-{affinity}-next"
+    gateway.site(old, 0)
+    gateway.site(new, 1)
+    rules = [{"match": f"{old}*", "affinity": affinity}]
+    gateway.apply(route(old, split={new: 0}), endpoints=rules)
+    gateway.expect(HOST, old)
+    jars = {f"127.0.1.{number}": {} for number in range(1, 25)}
+
+    def ask(node, source):
+        cookies = [("Cookie", "; ".join(jars[source].values()))] if jars[source] else []
+        answer = visit(gateway, node, source, headers=cookies)
+        for line in answer.all("set-cookie"):
+            assert "private" in answer.get("cache-control")
+            jars[source][line.split("=")[0]] = line.split(";")[0]
+        return answer.get("site", answer.status)
+
+    def movers():
+        """The visitors that have the new version, if all nodes agree."""
+        sides = {source: {ask(node, source) for node in gateway.nodes} for source in jars}
+        assert set().union(*sides.values()) <= {old, new}
+        return all(len(side) == 1 for side in sides.values()) and [{source for source, side in sides.items() if side == {new}}]
+
+    load, done = Counter(), threading.Event()
+
+    def send_load():
+        while not done.wait(0.01):
+            for node in gateway.nodes:
+                load.update(gateway.tally(node, HOST, 5, method="POST", body=b"order"))
+
+    loader = threading.Thread(target=send_load)
+    loader.start()
+    try:
+        steps = [set()]
+        for share in 20, 60, 100:
+            gateway.apply(route(old, split={new: share}), endpoints=rules)
+            steps += wait_until(movers, DEADLINE, "the same sides at all nodes")
+            assert steps[-2] <= steps[-1]
+        assert loader.is_alive()
+    finally:
+        done.set()
+        loader.join()
+    assert steps[2] and steps[1] != steps[-1] == set(jars) and set(load) <= {old, new}, (steps, load)
+
+
+def test_a_header_chooses_exactly_and_never_falls_back(gateway):
+    gateway.site("ada-beta", 0)
+    beta = gateway.site("ada-beta-next", 1)
+    choice = {"name": "X-Beta", "values": {"a: b": "ada-beta-next", "off": "ada-beta"}}
+    gateway.apply(route("ada-beta", by_header=choice, split={"ada-beta-next": 0}), endpoints=[])
+    gateway.expect(HOST, "ada-beta-next", headers=[("x-beta", "a: b"), ("X-Beta", "off")])
+    for headers in [("X-Beta", "off"), ("X-Beta", "a: b")], [("X_Beta", "a: b")], [("X-Beta", "A: B")]:
+        answer = gateway.first.get(HOST, headers=[*headers, ("X-Set", "Vary: Accept")])
+        assert (answer.get("site"), answer.all("vary")) == ("ada-beta", ["Accept, X-Beta"])
+    beta.agent.kill()
+    gateway.expect(HOST, 502, headers=[("X-Beta", "a: b")])
+    assert gateway.first.get(HOST, headers=[("X-Beta", "a: b")]).get("vary") == "X-Beta"
+
+
+def test_a_stand_in_with_a_rule_of_its_own_is_left_out_and_says_so_everywhere(gateway):
+    gateway.site("ada-open", 0)
+    secret = gateway.site("ada-open-secret", 1)
+    gateway.site("ada-open-db", 1, kind="tcp")
+    gateway.site("bob-open", 2)
+    plan = route("ada-open", split={"ada-open-secret": 40, "ada-open-db": 20, "bob-open": 20})
+    plan["by_header"] = {"name": "X-Beta", "values": {"1": "ada-open-secret"}}
+    gateway.apply(plan, endpoints=[])
+    gateway.expect(HOST, "ada-open", "ada-open-secret")
+    with gateway.nodes[2].connect(HOST) as running:
+        before = len(secret.recorder.requests)
+        running.send(f"GET / HTTP/1.1\r\nHost: {HOST}\r\nX-Beta: 1\r\nX-Wait: 600\r\n\r\n".encode())
+        wait_until(lambda: len(secret.recorder.requests) > before, DEADLINE, "the request at the stand-in")
+        report = gateway.apply(plan, endpoints=[{"match": "ada-open-secret", "access": OFFICE}])
+        assert running.read_until(b"\r\n").startswith(b"HTTP/1.1 403")
+    reason = 'its rule for "ada-open-secret" does not apply to ada-open'
+    assert reason in " ".join(report.split())
+    gateway.expect(HOST, "ada-open")
+    gateway.expect(HOST, 502, headers=[("X-Beta", "1")])
+    wait_until(lambda: gateway.problems().count(f"route {HOST} leaves") == 3, DEADLINE, gateway.problems)
+    (listed,) = gateway.first.status("routes")
+    causes = {one["endpoint"]: one.get("left_out", "") for one in listed["endpoints"]}
+    assert [one["share"] for one in listed["endpoints"]][0] == 100 and not causes["ada-open"]
+    assert reason in causes["ada-open-secret"] and "not serve HTTP" in causes["ada-open-db"] and "another owner" in causes["bob-open"]
+    for question in f"https://{HOST}/", "ada-open", "ada-open-secret":
+        assert f"Route {HOST}: {listed['plan']}" in gateway.explain(question)["notes"]
+    assert [way["state"] for way in gateway.explain("ada-open-secret")["ways"] if HOST in way["address"]] == ["closed"]
+    assert "bob-open is left out" in " ".join(succeeds("server", "status", "routes", "-o", "table", *gateway.first.control).split())
+
+
+def test_a_stand_in_has_the_routes_guards_and_its_own_timeout(gateway):
+    gateway.site("ada-slow-next", 1)
+    plan = route("ada-slow", fallback=["ada-slow-next"])
+    timeout = {"match": "ada-slow-next", "timeout": "300ms"}
+    gateway.apply(plan, endpoints=[timeout])
+    gateway.expect(HOST, "ada-slow-next")
+    assert {node.get(HOST, headers=[("X-Wait", "20")]).status for node in gateway.nodes} == {504}
+
+    report = gateway.apply(plan, endpoints=[{"match": "ada-slow", "access": OFFICE, "timeout": "300ms"}])
+    assert 'but not at its own addresses. To cover both, let that rule match "ada-slow*"' in " ".join(report.split())
+    gateway.expect(HOST, "ada-slow-next")
+    for node in gateway.nodes:
+        assert node.get(HOST, headers=[("X-Wait", "0.5")]).status == 200
+        assert visit(gateway, node, STRANGER).status == 403
+    states = {way["address"].split(":")[1]: way["state"] for way in gateway.explain("ada-slow-next")["ways"] if "//" in way["address"]}
+    assert states == {f"//{HOST}": "guarded", f"//ada-slow-next.{DOMAIN}": "open"}
+    assert "own addresses" not in gateway.apply(plan, route("ada-slow", path="/more"))
+
+
+def test_an_agents_own_guard_that_misses_a_stand_in_is_a_problem(gateway):
+    gateway.site("ada-locked", 1, "--basic-auth", "ada:a long password")
+    gateway.apply(route("ada-locked", fallback=["ada-locked-west"]), endpoints=[])
+    gateway.expect(HOST, 401)
+    wait_until(lambda: "which does not cover ada-locked-west" in gateway.problems(gateway.nodes[1]), DEADLINE, gateway.problems)
+    gateway.apply(route("ada-locked"))
+    wait_until(lambda: "does not cover" not in gateway.problems(gateway.nodes[1]), DEADLINE, gateway.problems)
+
+
+def test_answers_need_no_agent_and_pass_the_endpoints_guards(gateway):
+    site = gateway.site("ada-answer", 0)
+    routes = [
+        route("ada-answer", respond="<p>Café\nclosed</p>\n", status=503, split={"ada-answer-next": 100}),
+        route("ada-answer", path="/a.json", respond='{"a": 1}'),
+        route("ada-answer", path="/robots.txt", respond="User-agent: *", strip_path=True),
+        route("ada-answer", path="/old", redirect="/"),
+        route("ada-answer", path="/fixed", redirect="https://example.net/a?b#c", status=308),
+        route("ada-answer-guarded", path="/inside", respond="secret"),
+    ]
+    gateway.apply(*routes, endpoints=[{"match": "ada-answer-guarded", "access": OFFICE}])
+    gateway.expect(HOST, 503)
+    node = gateway.nodes[1]
+
+    def page(target, **options):
+        answer = node.get(HOST, target, **options)
+        return answer.status, answer.get("content-type"), answer.get("cache-control"), answer.body.decode()
+
+    assert page("/cart", method="POST", body=b"x" * 1_000) == (503, "text/html; charset=utf-8", "no-store", "<p>Café\nclosed</p>\n")
+    assert page("/a.json") == (200, "application/json", None, '{"a": 1}')
+    assert page("/robots.txt", headers=[("Accept", "text/html")]) == (200, "text/plain; charset=utf-8", None, "User-agent: *")
+    assert page("/inside") == (200, "text/plain; charset=utf-8", "private", "secret")
+    assert visit(gateway, node, STRANGER, "/inside").status == 403
+    leads = {"/old": "/", "/old?a": "/?a", "/old/": "/", "/old//other.test/a": "/other.test/a", "/old/\\other.test": "/other.test"}
+    for target, location in {**leads, "/fixed/more?d": "https://example.net/a?b#c"}.items():
+        assert node.get(HOST, target).get("location") == location, target
+    token = [("Authorization", f"Bearer {gateway.tokens['ada'].split('~')[1]}")]
+    assert node.get(HOST, "/_piko/v1/tcp/ada-answer", headers=RAW + token).status == 404
+    assert not site.recorder.requests and "invalid_request" not in json.dumps([one for one in node.status("failures") if one["endpoint"] == "ada-answer"])
+    assert node.get("ada-answer").get("site") == "ada-answer"
+
+
+def test_a_rewrite_keeps_visitors_below_the_services_path(gateway):
+    site = gateway.site("ada-app", 1)
+    gateway.apply(route("ada-app", rewrite="/app/"), route("ada-app", path="/v1", rewrite="/api/legacy"), endpoints=[])
+    gateway.expect(HOST, "ada-app")
+    token = [("Authorization", f"Bearer {gateway.tokens['ada'].split('~')[1]}")]
+    for node in gateway.nodes:
+        for target, sent in {"/": "/app/", "/a?b": "/app/a?b", "/v1?a": "/api/legacy?a", "/v1/_piko/a": "/api/legacy/_piko/a"}.items():
+            assert node.get(HOST, target).status == 200
+            seen = site.recorder.requests[-1]
+            assert (seen.target, seen.get("x-forwarded-prefix"), seen.get("x-piko-prefix")) == (sent, None, None)
+        before = len(site.recorder.requests)
+        for target in "/../admin", "/%2e%2e/admin", "/a/..;/../admin", "/%252e%252e/admin":
+            assert node.get(HOST, target).status == 400, target
+        assert node.get(HOST, "/a", method="MOVE", headers=[("Destination", f"https://{HOST}/admin")]).status == 400
+        assert node.get(HOST, "/_piko/v1/tcp/ada-app", headers=RAW + token).status == 404
+        assert len(site.recorder.requests) == before
+    rows = [
+        ("/a", "Location: /app", "/"),
+        ("/a", "Location: /app//other.test", "/app//other.test"),
+        ("/a", "Location: /apple", "/apple"),
+        ("/a", "Set-Cookie: a=b; Path=/app", "a=b; Path=/"),
+        ("/v1", "Location: legacy/", "/v1/"),
+        ("/v1/a", "Set-Cookie: a=b; Path=/api/", "a=b; Path=/v1"),
+        ("/v1/a", "Set-Cookie: a=b; Path=/other", "a=b; Path=/other"),
+    ]
+    for target, line, expected in rows:
+        assert gateway.first.get(HOST, target, headers=[("X-Set", line)]).get(line.split(":")[0].lower()) == expected, line
+    assert "The service gets the path /api/legacy/a." in gateway.explain(f"https://{HOST}/v1/a")["notes"]
+
+
+def test_a_tenants_routes_take_the_same_keys(gateway):
+    plan = {"host": "shop.acme.test", "endpoint_id": "web", "split": {"web-next": 50}, "fallback": ["west"], "unavailable": "Soon"}
+    plan["by_header"] = {"name": "X-Beta", "values": {"1": "web-next"}}
+    gateway.api("PUT", "tenants/acme", {"public": True, "routes": [plan]})
+    assert gateway.api("GET", "tenants/acme")["settings"]["routes"] == [plan]
+    gateway.tokens["acme"] = gateway.api.token("acme")
+    gateway.expect("shop.acme.test", 503)
+    gateway.site("acme/west", 2)
+    gateway.expect("shop.acme.test", "acme/west")
+    gateway.site("acme/web", 0)
+    gateway.site("acme/web-next", 1)
+    gateway.expect("shop.acme.test", "acme/web", "acme/web-next")
+    for foreign in "other/web", "acme/web-next":
+        answer = gateway.api.send("PUT", "tenants/acme", {"public": True, "routes": [{**plan, "fallback": [foreign]}]})
+        assert answer.status in (400, 422) and foreign.encode() in answer.body
+    gateway.api("PUT", "tenants/acme", {"public": True})
+
+
+def test_a_stand_in_keeps_a_new_user_from_its_name(gateway):
+    gateway.apply(route("ada-named", fallback=["west-1"]), endpoints=[])
+    answer = gateway.api.send("PUT", "users/west", {})
+    assert answer.status >= 400 and b"west-1" in answer.body
+
+
+def test_the_longest_routes_survive_new_workers(new_node):
+    page = "é" * 4_096
+    routes = [{"host": f"{number}.test", "endpoint_id": "web", "respond": page, "unavailable": page} for number in range(12)]
+    node = new_node(config=json.dumps({"proxy": {"routes": routes}}))
+    succeeds("server", "upgrade", "--binary", BIN / "piko", "--server.control-socket", node.control_socket)
+    for route in routes:
+        with Connection(node.proxy) as client:
+            assert client.request(host=route["host"]).body.decode() == page
