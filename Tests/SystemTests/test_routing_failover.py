@@ -123,7 +123,7 @@ def test_killed_agents_cost_no_request_that_reached_no_service(gateway, tool):
     assert all(number.startswith(("post", "grpc")) and int(number.split()[-1]) < ended + 5e8 for number in failed), failed
     runs = Counter(one.get("number") for site in east for one in site.recorder.requests if one.method == "POST")
     assert max(runs.values()) == 1
-    failures = [one for node in gateway.nodes for one in node.status("failures")]
+    failures = [one for node in gateway.nodes for one in node.status("failures")["failures"]]
     assert {one["endpoint"] for one in failures if one["cause"] == "no_agent"} == {"ada-east", "ada-east-calls"}, failures
 
 

@@ -187,7 +187,7 @@ def test_answers_need_no_agent_and_pass_the_endpoints_guards(gateway):
         assert node.get(HOST, target).get("location") == location, target
     token = [("Authorization", f"Bearer {gateway.tokens['ada'].split('~')[1]}")]
     assert node.get(HOST, "/_piko/v1/tcp/ada-answer", headers=RAW + token).status == 404
-    assert not site.recorder.requests and "invalid_request" not in json.dumps([one for one in node.status("failures") if one["endpoint"] == "ada-answer"])
+    assert not site.recorder.requests and "invalid_request" not in json.dumps([one for one in node.status("failures")["failures"] if one["endpoint"] == "ada-answer"])
     assert node.get("ada-answer").get("site") == "ada-answer"
 
 

@@ -9,6 +9,7 @@ from promises.visits import CLOSED
 from .needs import BANNED, PREFLIGHT, PUBLIC_PATH, STRANGER
 from .services import OVERRIDES
 from .visits import FORGED
+from .ways import Column
 
 CHOOSING_HEADERS = {"x-piko-endpoint", "x-piko-tenant-id"}
 
@@ -133,6 +134,9 @@ def check_explanation(visits, ways, question):
     admitted = [visit for visit in visits if visit.got_in]
     # The manual says that the agent may refuse streams which the command lists.
     if first.row.guard.listener and not first.way.is_request and not admitted:
+        return
+    # A route's URL is explained for its own endpoint, which lacks the guard of a stand-in's agent.
+    if first.row.guard.listener and first.way.column is Column.STAND_IN and question == "URL":
         return
     # The command lists the header once for all hosts, and at the endpoint's own host logins and forward auth work with it.
     is_open_at_own_host = any(first.row.guard.host.admits(visit.visitor) for visit in visits)
