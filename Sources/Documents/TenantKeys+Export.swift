@@ -41,7 +41,9 @@ extension TenantKeys {
 
     private static func json(_ texts: [String], of key: Key) -> JSONValue {
         if key.holdsHeaders { return .object(texts.map(header)) }
-        if key.isRouteMap { return .object(texts.map(RoutePlan.pair).map { JSONMember($0.key, value($0.value, at: "\(key.path).\($0.key)")) }) }
+        if key.isRouteMap {
+            return .object(texts.map(RoutePlan.pair).map { JSONMember($0.key, value($0.value, at: "\(key.path).\($0.key)")) })
+        }
         let values = texts.map { value($0, at: key.path) }
         return key.isList ? .array(values) : values[0]
     }

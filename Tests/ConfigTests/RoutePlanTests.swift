@@ -32,7 +32,8 @@ import Testing
     }
 
     @Test func aRouteWithoutThemKeepsItsText() throws {
-        let plain = try routes("{host: a.test, path: /p, endpoint_id: a, rewrite: /}, {host: b.test, endpoint_id: b, split: {}, fallback: []}")
+        let plain = try routes(
+            "{host: a.test, path: /p, endpoint_id: a, rewrite: /}, {host: b.test, endpoint_id: b, split: {}, fallback: []}")
         #expect(plain.map(\.settingText) == ["a.test/p=a/", "b.test=b"])
     }
 
@@ -64,7 +65,8 @@ import Testing
         let lists = [
             "{host: a.test, endpoint_id: a, redirect: /new/b}, {host: a.test, path: /new, endpoint_id: a}",
             "{host: '*.a.test', endpoint_id: a, redirect: 'https://www.a.test'}, {host: www.a.test, endpoint_id: a}",
-            "{host: a.test, path: /old, endpoint_id: a, redirect: /older}", "{host: a.test, endpoint_id: a, redirect: 'https://a.test:8443'}",
+            "{host: a.test, path: /old, endpoint_id: a, redirect: /older}",
+            "{host: a.test, endpoint_id: a, redirect: 'https://a.test:8443'}",
         ]
         for list in lists { #expect(try !routes(list).isEmpty) }
         #expect(problem("{host: '*.a.test', endpoint_id: a, redirect: 'https://www.a.test'}").contains("leads back"))

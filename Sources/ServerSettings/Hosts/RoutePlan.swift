@@ -209,7 +209,8 @@ public struct RoutePlan: Equatable, Sendable {
                 return YAMLEntry(key: "by_header", at: start, value: map([("name", scalar(headerName)), ("values", values)]))
             case "by_header.values": return nil
             case "fallback": return YAMLEntry(key: "fallback", at: start, value: YAMLNode(.list(fallback.map { scalar($0) }), at: start))
-            default: return YAMLEntry(key: setting.path, at: start, value: scalar(setting.texts(self)[0], isQuoted: setting.path != "status"))
+            default:
+                return YAMLEntry(key: setting.path, at: start, value: scalar(setting.texts(self)[0], isQuoted: setting.path != "status"))
             }
         }
     }
