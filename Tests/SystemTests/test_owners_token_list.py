@@ -15,6 +15,7 @@ from support.clocks import FakeClock
 from support.domain import DEADLINE, piko, succeeds
 from support.events import call, events, gateway, problems, wait_event  # noqa: F401
 from support.joined import joined  # noqa: F401
+from support.tenants import import_tenants
 from support.tokens import SECRET, bearer, token
 from support.users import Member, Team, team  # noqa: F401
 
@@ -111,6 +112,32 @@ def test_revoking_an_enrolment_token_keeps_its_devices(nodes):
         assert f"token {image} for pump-*." in done.stdout and ("enrolled devices stay" in done.stderr) == (image == "a")
     entries = call(node, "GET", "revocations?search=pumps")["items"]
     assert [(one.get("jti"), one["sub"]) for one in entries] == [(None, "enrolment-a"), (None, "enrolment-b")], "devices have the token's ID"
+
+
+@pytest.mark.parametrize("command", ["token revoke", "tenants revoke slips"])
+def test_a_revocation_that_would_miss_a_token_is_refused(nodes, command):
+    node = nodes[0]
+    call(node, "PUT", "tenants/slips", {})
+    whole = make(node, "slips")["token"]
+    before = call(node, "GET", "revocations")["items"]
+    cures = {"--jti a --jti b": "once for each", "--sub a --sub b": "once for each", f"--jti {whole}": "piko token inspect"}
+    for flags, cure in cures.items():
+        done = run(node, f"{command} {flags}")
+        assert done.returncode == 1 and cure in done.stderr and whole not in done.stderr, done
+    assert call(node, "GET", "revocations")["items"] == before
+
+
+@pytest.mark.parametrize("name", ["open", "keyless"])
+def test_a_tenant_without_a_key_for_clients_names_the_tokens_that_work(nodes, name):
+    node = nodes[0]
+    import_tenants(node, {name: {"auth": {"hmac_secret_key": f"{SECRET} of {name}"}, "public": name == "open"}})
+    done = run(node, f"tenants token {name} --client")
+    assert (done.returncode, done.stdout) == (1, "") and ("is public" in done.stderr) == (name == "open")
+    assert f"--reach {name}/ENDPOINT" in done.stderr and "proxy.auth" in done.stderr
+
+    invite = node.invite(f"of{name}", "--reach", f"{name}/db").split("~")[1]
+    own = token((node.state / "clients.key").read_text().strip(), endpoints=[f"{name}/db"])
+    assert [status(node, name, credential) for credential in (invite, own, token(SECRET))] == [502, 502, 401], "no agent is connected"
 
 
 def test_tokens_beyond_the_list_still_work(nodes):

@@ -58,9 +58,7 @@ enum TenantTokenCommands {
     }
 
     static func revoke(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
-        var entry = RevocationRequest()
-        entry.id = try command.value("jti")
-        entry.subject = try command.value("sub")
+        var entry = try TokenRevocation.entry(of: command)
         entry.tenant = command.name
         // Devices inherit their enrolment token's ID, but not its subject.
         if let id = entry.id, entry.subject == nil, try isEnrolmentToken(id, command, path) {

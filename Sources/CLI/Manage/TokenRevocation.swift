@@ -21,13 +21,29 @@ enum TokenRevocation {
 
     static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
         try command.refuseEmpty(tenantFlag.name)
-        var entry = RevocationRequest()
-        entry.id = try command.value("jti")
-        entry.subject = try command.value("sub")
+        var entry = try Self.entry(of: command)
         entry.tenant = try command.value(tenantFlag.name) ?? RevocationRequest.allTenants
         if try command.value(undoFlag.name) ?? false {
             return command.print(try command.client.call(.post, "revocations/undo", entry.json), saying: "Withdrew the line.")
         }
         return command.print(try command.client.call(.post, "revocations", entry.json), saying: "Revoked.")
     }
+
+    /// The entry that `--jti` or `--sub` names. After a slip, the command must not report success while the token still works.
+    static func entry(of command: ManageCommand) throws(CommandFailure) -> RevocationRequest {
+        for name in ["jti", "sub", tenantFlag.name] {
+            let values = command.invocation.flags.filter { $0.name == name }.map(\.value)
+            if Set(values).count > 1 { throw CommandFailure("piko: --\(name): takes one value; run the command once for each") }
+            if values.contains(where: isWholeToken) {
+                throw CommandFailure("piko: --\(name): is a whole token; piko token inspect shows its jti and sub")
+            }
+        }
+        var entry = RevocationRequest()
+        entry.id = try command.value("jti")
+        entry.subject = try command.value("sub")
+        return entry
+    }
+
+    /// A JWT has three parts, and the first is a JSON object in base64.
+    private static func isWholeToken(_ text: String) -> Bool { text.hasPrefix("eyJ") && text.split(separator: ".").count >= 3 }
 }

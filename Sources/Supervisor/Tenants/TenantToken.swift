@@ -66,7 +66,8 @@ struct TenantToken {
         }
         let auth = role == .agent ? tenant.auth : tenant.proxyAuth
         guard !auth.hmacSecretKey.isEmpty, let key = try? SigningKey(secret: Array(auth.hmacSecretKey.utf8)) else {
-            let advice = "is public, so it has no key for clients; piko explain \(tenant.id)/ENDPOINT shows which token piko connect needs"
+            let cure = "for piko connect, use an invite with --reach \(tenant.id)/ENDPOINT, or a token of proxy.auth for that name"
+            let advice = "\(tenant.isPublic ? "is public, so it has" : "has") no key for clients; \(cure)"
             let reason = auth.isEnabled ? "signs these tokens with its own private key" : advice
             throw Refusal(.conflict, field: "role", "\(tenant.id) \(reason)")
         }
