@@ -40,7 +40,9 @@ enum ServerCheck {
 
     private static func guardProblems(_ config: ServerConfig, _ owners: StoredOwners) -> [String] {
         var whole = config
-        whole.upstream.tenants += owners.tenants
+        // A file and a record of one name are the same tenant.
+        let names = Set(config.upstream.tenants.map(\.id))
+        whole.upstream.tenants += owners.tenants.filter { !names.contains($0.id) }
         return whole.guardProblems.map { "Warning: \(VisibleText.escaping($0))" }
     }
 

@@ -109,7 +109,11 @@ def test_tenants_in_files_are_suspended_until_a_confirmed_import(joined, folder,
     assert done["imported"] == ["beta", "late"] and str(cluster.config) in done["next"][0]
     assert states(node) == {"beta": "offline", "late": "suspended"}
     assert json.loads(succeeds("tenants", "import", *node.control))["same"] == ["beta", "late"]
+    # A file and its record are one tenant, and not two that share a key.
+    assert "same key" not in piko("server", "check", *cluster.first_words).stderr
     remove_key(cluster)
+    elsewhere = run(node, "tenants", "import")
+    assert elsewhere.returncode == 0 and "at a node that has" in elsewhere.stderr and "at a node" not in planned.stderr
     assert knock(node, key("beta"), "beta") and knock(node, operators_key) and not knock(node, key("late"), "late")
     assert [visit(node, "beta"), visit(node, "beta", token(key("clients")))] == [401, 502]
     assert CURE not in str(node.status("problems"))

@@ -39,6 +39,9 @@ enum TenantImportCommand {
         let isDryRun: Bool = try command.value(dryRun.name) ?? false
         let isConfirmed: Bool = try command.value(yes.name) ?? false
 
+        if source.places.isEmpty {
+            Output.complain("warning: this node's settings name no tenants in files; run this at a node that has them\n")
+        }
         var answers: [String: TenantImportAnswer] = [:]
         for tenant in source.tenants { answers[tenant.id] = try target.store(tenant, isDryRun: true) }
         let new = source.tenants.filter { answers[$0.id]?.outcome == .imported }
