@@ -50,7 +50,7 @@ extension StatusConfig {
     var adviceOnDefaultPort: String {
         guard isDefaultPort else { return "" }
         return """
-            \nOn a server's machine, run this as root or as the server's user, and without $\(ServerChoice.tokenVariable). \
+            \nOn a server's machine, this needs a running server, root or the server's user, and no $\(ServerChoice.tokenVariable). \
             Elsewhere, add --server.url, and set $\(ServerChoice.keyVariable).
             """
     }

@@ -108,3 +108,7 @@ def test_a_user_without_the_socket_reads_the_default_port_and_sends_no_key(machi
     refused = run(*change)
     assert refused.returncode == 1 and "needs an admin key" in refused.stderr and "add --server.url" in refused.stderr
     assert run(*change, "--server.url", "http://localhost:8002").returncode == 0
+
+    assert node.stop() == 0
+    for words in ("server", "status"), ("users", "invite", "ada"):
+        assert "needs a running server" in run(*words).stderr, words
