@@ -235,6 +235,29 @@ def test_the_previous_release_moves_its_tenants_under_traffic(joined, folder, pr
 
 
 @pytest.mark.soak
+def test_a_key_that_was_removed_too_early_can_be_put_back(joined, folder, monkeypatch):
+    """After a restart, these tenants would count as removed for good."""
+    config = write(folder, acme=tenant("acme"))
+    with monkeypatch.context() as patch:
+        for module in "domain", "joined":
+            patch.setattr(f"support.{module}.BIN", built(PREVIOUS))
+        cluster = joined(1, config=config)
+    (node,) = cluster.nodes
+    settings = json.dumps(config | {"cluster.gossip.bind_addr": "127.0.0.1:0"})
+    remove_key(cluster)
+    early = run(node, "tenants", "import", "--yes", "--upstream.tenants-dir", folder)
+    refused(early, "settings again")
+    assert "restart" not in early.stderr
+
+    cluster.config.write_text(settings)
+    succeeds("server", "reload", *node.control)
+    succeeds("tenants", "import", "--yes", *node.control)
+    remove_key(cluster)
+    succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
+    assert knock(node, key("acme"), "acme")
+
+
+@pytest.mark.soak
 def test_a_rollout_waits_at_its_first_node_until_the_import(joined, program, demo, monkeypatch):
     """The tenants are in the shared settings, and the other node still runs the previous release."""
     with monkeypatch.context() as patch:

@@ -50,6 +50,7 @@ struct TenantImportTarget {
     }
 
     func store(_ tenant: TenantConfig, isDryRun: Bool) throws(CommandFailure) -> TenantImportAnswer {
+        if isPreviousRelease { try requireFile(of: tenant.id) }
         do throws(CommandFailure) {
             if isPreviousRelease { return try adopt(tenant, isDryRun: isDryRun) }
             let request = JSONValue(fields: [
@@ -66,6 +67,14 @@ struct TenantImportTarget {
         }
     }
 
+    /// Without its file, the tenant would get a new ID, and lose its devices. After a restart, it would count as removed.
+    private func requireFile(of name: String) throws(CommandFailure) {
+        if recorded.contains(name) || removed.contains(name) { return }
+        guard try client.find("tenants/" + PercentText.encode(name)) == nil else { return }
+        throw CommandFailure(
+            "piko: the running server has no file of \(name); name that file in its settings again, reload, and repeat the import")
+    }
+
     private func adopt(_ tenant: TenantConfig, isDryRun: Bool) throws(CommandFailure) -> TenantImportAnswer {
         let path = "tenants/" + PercentText.encode(tenant.id)
         let settings = TenantKeys.settings(of: tenant).updating(fields: ["suspended": .bool(tenant.isSuspended)])
@@ -77,8 +86,6 @@ struct TenantImportTarget {
         } else if removed.contains(tenant.id) {
             answer.outcome = .removed
         } else {
-            // Without its file, the tenant would get a new ID, and lose its devices.
-            guard try client.find(path) != nil else { throw CommandFailure("piko: the running server has no file of \(tenant.id)") }
             answer.receipt.nodes = Receipt(try client.call(.put, isDryRun ? path + "/dry-run" : path, settings)).nodes
         }
         return answer
