@@ -17,17 +17,18 @@ import gateway_api  # noqa: E402
 import nginx_parts  # noqa: E402
 import rendered_chart  # noqa: E402
 import server_parts  # noqa: E402
+import tenant_parts  # noqa: E402
 from cluster import Cluster, Failure  # noqa: E402
 from enclosure import ROOT, run_enclosed, write_images  # noqa: E402
 from report import bad, finish, say, step  # noqa: E402
 from support import releases  # noqa: E402
 
 # These parts start from the previous release.
-UPGRADING = {"updates", "released"}
+UPGRADING = {"updates", "released", "tenants"}
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
     server_parts.installs, server_parts.zero, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
-    domain_parts.guide, domain_parts.machine, domain_parts.released, domain_parts.proxied, rendered_chart.rendered,
+    domain_parts.guide, domain_parts.machine, domain_parts.released, tenant_parts.tenants, domain_parts.proxied, rendered_chart.rendered,
     controller_parts.services, controller_parts.ingress, controller_parts.balance, nginx_parts.logins, nginx_parts.sticky,
     controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
 
