@@ -2,7 +2,6 @@
 # The parts of script/check ansible that run the playbook with its sample inventory. The servers are machines 1 to 4, and the device is 9.
 
 folder=$work/release/ansible
-flags=(--acme.accept-terms --acme.directory https://10.77.0.100:14000/dir)
 
 # prepare_playbook [INVENTORY]: four new machines, and a release folder with the unpacked playbook.
 prepare_playbook() {
@@ -205,20 +204,6 @@ repair() {
     check_stranger
 }
 
-earlier_version=$(sed -n 's/.*previousVersion = "\(.*\)"/\1/p' Sources/Base/BuildInfo.swift)
-
-# Packages of the previous release, in $work/earlier/packages.
-build_earlier_packages() {
-    local python=(env PYTHONPATH=Tests/SystemTests "$tools/bin/python" -B) commit programs
-    commit=$("${python[@]}" -c 'from support import releases; print(releases.PREVIOUS)')
-    programs=$("${python[@]}" -m support.releases "$commit")
-    add_runtime "$programs"
-    mkdir "$work/earlier"
-    git archive "$commit" | tar -x -C "$work/earlier"
-    check "the packages of $earlier_version are built" \
-        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$programs" --version "$earlier_version-1"
-}
-
 # As the guides for a cluster and a fleet did it.
 build_earlier_cluster() {
     local n
@@ -261,19 +246,13 @@ check_load() {
     ok "none of $(cat "$work"/load?.log | grep -c Hello) requests was lost"
 }
 
-# is_upgraded N: whether the node runs the program of this build's package.
-is_upgraded() {
-    on "$1" dpkg-query --show piko-server | grep -qvF "$earlier_version-1" &&
-        on "$1" sh -c '[ "/proc/$(systemctl show --property MainPID --value piko-server)/exe" -ef /usr/lib/piko/piko-supervisor ]'
-}
-
 versions() { on 1 piko nodes list --output csv | tail -n +2 | cut -d, -f2,6 | sort | sed 's/.*,//; s/+.*//' | xargs; }
 has_versions() { versions | grep -Fx "$*"; }
 
 upgrade() {
     local n before version
     version=$(script/release --version)
-    build_earlier_packages
+    build_earlier_packages "$tools/bin/python"
     prepare_playbook "$work/earlier/operations/ansible/inventory.yaml"
     build_earlier_cluster
     before=$(processes 1 2 3 9)

@@ -1,7 +1,9 @@
-# shellcheck shell=bash disable=SC2034,SC2154
-# The network of script/check ansible, and machines that come and go. Machine N is 10.77.0.N. Everything else is at the switch, 10.77.0.100.
+# shellcheck shell=bash disable=SC2016,SC2034,SC2154
+# The network of the checks ansible and cluster, and machines that come and go.
+# Machine N is 10.77.0.N. Everything else is at the switch, 10.77.0.100.
 
 domain=piko.example.com
+flags=(--acme.accept-terms --acme.directory https://10.77.0.100:14000/dir)
 declare -A first_process=() disk=()
 made=0
 
@@ -26,6 +28,26 @@ start_site() {
 # add_runtime FOLDER: a debug build needs Swift's libraries on each machine.
 add_runtime() { ldd "$1"/piko{,-supervisor,-worker,-agent} | awk '$3 ~ /\/swift\// { print $3 }' | sort -u | xargs -r cp -t "$work/runtime"; }
 
+earlier_version=$(sed -n 's/.*previousVersion = "\(.*\)"/\1/p' Sources/Base/BuildInfo.swift)
+
+# build_earlier_packages PYTHON: packages of the previous release, in $work/earlier/packages. Its programs are in $earlier_programs.
+build_earlier_packages() {
+    local python=(env PYTHONPATH=Tests/SystemTests "$1" -B) commit
+    commit=$("${python[@]}" -c 'from support import releases; print(releases.PREVIOUS)')
+    earlier_programs=$("${python[@]}" -m support.releases "$commit")
+    add_runtime "$earlier_programs"
+    mkdir "$work/earlier"
+    git archive "$commit" | tar -x -C "$work/earlier"
+    check "the packages of $earlier_version are built" \
+        "$work/earlier/script/build-packages" --output "$work/earlier/packages" --binaries "$earlier_programs" --version "$earlier_version-1"
+}
+
+# is_upgraded N: whether the node runs the program of this build's package.
+is_upgraded() {
+    on "$1" dpkg-query --show piko-server | grep -qvF "$earlier_version-1" &&
+        on "$1" sh -c '[ "/proc/$(systemctl show --property MainPID --value piko-server)/exe" -ef /usr/lib/piko/piko-supervisor ]'
+}
+
 # publish NAME N…: the name's addresses in DNS.
 publish() {
     local addresses
@@ -33,6 +55,9 @@ publish() {
     "${curl[@]}" --fail -d "{\"host\": \"$1\"}" http://127.0.0.1:8055/clear-a
     "${curl[@]}" --fail -d "{\"host\": \"$1\", \"addresses\": [${addresses%,}]}" http://127.0.0.1:8055/add-a
 }
+
+# point_dns_at N: the address of all other names.
+point_dns_at() { "${curl[@]}" --fail -d "{\"ip\": \"10.77.0.$1\"}" http://127.0.0.1:8055/set-default-ipv4; }
 
 on() { inside "${first_process[$1]}" "${@:2}"; }
 
