@@ -73,6 +73,9 @@ enum ServerCheck {
         for conflict in owners.conflicts(with: tenants) { text += "# Warning: \(VisibleText.escaping(conflict))\n" }
         for warning in tenants.warnings { text += "# Warning: \(VisibleText.escaping("\(warning.key): \(warning.message)"))\n" }
         for line in guardProblems(tenants, owners) { text += "# \(line)\n" }
+        for overlap in FirstMatchList.all(in: tenants).compactMap(\.overlap) {
+            text += "# Note: \(VisibleText.escaping("\(overlap.key): a reload refuses any change of this list while \(overlap.text)"))\n"
+        }
         if let note = RulesConfig.noteOnTenants(config) { text += "# Note: \(VisibleText.escaping(note))\n" }
         let client = (try? FileContents.readFile(config.proxy.nodeTLS.certificate, bytesMax: 1 << 20)) ?? []
         if !CertificateFacts.read(client).allSatisfy(\.servesClients) {
@@ -122,7 +125,8 @@ extension ServerCheck {
                 do throws(ConfigError) {
                     let tenant = try TenantFile.read(path, tenant: id, environment: variables, home: home, FileContents.readFile)
                     try config.check(tenant, path)
-                    if let error = RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first { throw ConfigError(error.message) }
+                    let mistakes = RuleMistakes(tenant.endpoints, prefix: "\(path): ", config).errors
+                    if let first = mistakes.first { throw ConfigError(first.message) }
                     try checkKeys(of: tenant.auth, "\(path): auth")
                     try checkKeys(of: tenant.proxyAuth, "\(path): proxy_auth")
                     tenants[name] = tenant

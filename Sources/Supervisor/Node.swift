@@ -175,7 +175,7 @@ final class Node {
         let shared = try SharedMemory(name: "piko-counters", size: Counters.memoryBytes(slabs: slabs))
         let region = CounterRegion(formatting: shared.region, layout: Counters.layout, slabs: slabs)
         traffic = NamedTraffic(formatting: shared.region, behind: region)
-        memory = NodeMemory(
+        memory = try NodeMemory(
             counters: shared, region: region, quotas: try QuotaMemory(slabs: slabs), agents: try AgentMemory(slabs: slabs),
             usage: try UsageMemory())
         let own = region.slab(0)

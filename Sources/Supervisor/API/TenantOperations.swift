@@ -177,7 +177,7 @@ struct TenantOperations: OperationSource {
     /// The operator's routes and header values were meant for the tenant that had the name before.
     private func refuseInheritance(_ name: String) throws(Refusal) {
         guard store.stored.hasEnded(name) || RemovedFiles(of: name, in: records.map).formerKeys != nil else { return }
-        guard let reference = OperatorEndpoints(lifecycle.setup.config).references[.tenant(name)] else { return }
+        guard let reference = owners.named.references[.tenant(name)] else { return }
         throw Refusal(
             .conflict, field: "name", "a removed tenant had the name \(name), and \(reference); remove that first, or choose another name")
     }
@@ -234,7 +234,7 @@ struct TenantOperations: OperationSource {
         let suspends = try TenantRemarks(checking: JSONValue(fields: ["suspended": patch["suspended"]])).isSuspended
         // A suspension must work even if the settings are no longer valid.
         let onlySuspends = patch.allMembers.map(\.name) == ["suspended"]
-        let settings = onlySuspends ? nil : TenantDocument.patched(Self.maskedSettings(of: tenant), patch)
+        let settings = onlySuspends ? nil : TenantDocument.applying(patch, to: Self.maskedSettings(of: tenant))
         try write(tenant, settings: settings, suspends: suspends, call, mode, isNew: false)
     }
 
@@ -264,7 +264,7 @@ struct TenantOperations: OperationSource {
             plan.changes = [tenant.copy] + RemovedFiles(of: tenant.name, in: records.map).forgetting
         } else {
             // A PUT repeats what a GET has shown, which leaves out the guards of a concurrent write.
-            plan.changes = tenant.changes(since: old, naming: { patch?[$0] != nil })
+            plan.changes = tenant.changes(since: old) { patch?[$0] != nil || $0 == RuleKey.endpoints && patch?[RuleKey.rules] != nil }
         }
         return plan
     }
@@ -288,7 +288,14 @@ struct TenantOperations: OperationSource {
 
     private func refuseMistakes(in tenant: TenantConfig, replacing former: TenantConfig?, among config: ServerConfig) throws(Refusal) {
         if let found = owners.patternCheck(config).mistake(in: tenant.endpoints, after: former?.endpoints ?? [], of: tenant) {
-            throw Refusal(field: "endpoints.\(found.index)", found.text)
+            throw Refusal(field: "\(tenant.endpoints.key).\(found.index)", found.text)
+        }
+        if tenant.endpoints != former?.endpoints, let key = PreviousRelease.cannotRead(tenant.endpoints) {
+            try records.roster.requireOwnRelease(for: key)
+            for (index, rule) in tenant.endpoints.enumerated() {
+                guard let problem = RuleMistakes.problem(ofIssuerIn: rule, among: config.rules.issuers.map(\.id)) else { continue }
+                throw Refusal(field: "\(RuleKey.rules).\(index).jwt.issuer", problem)
+            }
         }
         if let shared = SharedTenantKey.brought(by: tenant, replacing: former, among: config.upstream.tenants) {
             throw Refusal(.conflict, field: shared.section, shared.message)
@@ -304,8 +311,7 @@ struct TenantOperations: OperationSource {
             guard list == .array([]), list != old.settings.json[section]?["allow"] else { continue }
             throw Refusal(field: "\(section).allow", EmptyAllowLists.advice)
         }
-        guard config.endpoints != formerRules, let entry = InheritedGuard.all(in: config.endpoints, key: "endpoints").first else { return }
-        throw Refusal(field: entry.key, "\(entry.description); \(InheritedGuard.cure)")
+        if let overlap = FirstMatchList(config.endpoints).overlap(after: formerRules) { throw Refusal(field: overlap.key, overlap.text) }
     }
 
     private func write<Input>(

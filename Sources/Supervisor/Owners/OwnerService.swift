@@ -242,11 +242,18 @@ final class OwnerService: UserStore, RevocationStore {
         parts.records.log.areRulesLost && table.named.authServices[name] == nil && !table.index.mayHaveFleet(name)
     }
 
+    /// The endpoints that the settings name, and the exceptions of `piko rules`.
+    var named: OperatorEndpoints {
+        let added = parts.records.records(of: .rule).flatMap { GuardTable.rules(in: $0) }.map(\.rule).filter { !$0.except.isEmpty }
+        return added.isEmpty ? table.named : OperatorEndpoints(config, added: added)
+    }
+
     /// A setting, tunnel or claim that a new user of this name would get.
     private func use(of name: String) -> String? {
         // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
-        let guarded = table.index.tombstones[name] == nil ? table.named.guards[name] : nil
-        return table.named.references[.user(name)] ?? guarded ?? Inheritance(table.index, table.named).ofUser(name) ?? currentUse(of: name)
+        let named = self.named
+        let guarded = table.index.tombstones[name] == nil ? named.guards[name] : nil
+        return named.references[.user(name)] ?? guarded ?? Inheritance(table.index, named).ofUser(name) ?? currentUse(of: name)
     }
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.

@@ -37,6 +37,8 @@ final class PortAuthentication {
     /// Hashes of the tokens that `holder` has found to be none of this port's. They are applications' secrets, so they are not kept whole.
     private var foreign: Set<Int> = []
     private var missingKeyNotice = WarningLimit()
+    /// Changes whenever remembered verdicts become outdated.
+    private(set) var version = 0
 
     /// Tokens that are remembered, and the longest of them.
     private static let knownMax = 1_024
@@ -77,6 +79,8 @@ final class PortAuthentication {
 
     func hasKey(_ mark: UInt64) -> Bool { verifier.keys.contains(mark: mark) }
 
+    var current: TokenKeys { verifier.keys }
+
     var keyMarks: [UInt64] { verifier.keys.marks }
 
     /// Whether the tokens of this key need a user's record.
@@ -88,6 +92,7 @@ final class PortAuthentication {
     func forget(_ invites: Set<UInt64>?) {
         known = known.filter { invites?.contains($0.value.identity.digests.id) == false }
         foreign = []
+        version += 1
     }
 
     /// Whether the supervisor is to be told now that a key is missing, which may be published by now.
@@ -117,6 +122,7 @@ final class PortAuthentication {
             incoming = TokenKeys()
             known = [:]
             foreign = []
+            version += 1
         }
         piece = []
     }
@@ -178,12 +184,26 @@ final class PortAuthentication {
         }
     }
 
+    /// Only invites have these keys, so a client's needs none of the claims that tell Piko's tokens from an application's.
+    private var inviteVerifier: TokenVerifier {
+        var policy = verifier.policy
+        if role == .client {
+            policy.issuer = nil
+            policy.audience = nil
+            policy.requiresEndpoints = false
+        }
+        return TokenVerifier(keys: inviteKeys, policy: policy)
+    }
+
+    /// Whether a client's token that was good still has the claims that the port demands.
+    func isContent(with token: TokenIdentity) -> Bool { token.terms.meets(demands) || isInviteKey(token.digests.key) }
+
     /// A user's permissions are remembered with the token, so a request costs the same however many users there are.
     private func verify(_ text: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
         guard let users else { return try verifier.verify(text, now: now) }
         let token = text.extracting(role.half(of: text))
         let isInvite = !inviteKeys.isEmpty && InviteKey.isNamed(by: token)
-        var permission = try (isInvite ? TokenVerifier(keys: inviteKeys, policy: verifier.policy) : verifier).verify(token, now: now)
+        var permission = try (isInvite ? inviteVerifier : verifier).verify(token, now: now)
         try users.complete(&permission, as: role, needsRecord: isInvite, verifier.policy)
         return permission
     }
