@@ -136,7 +136,7 @@ const traffic = new Table($("traffic"), "Endpoints: state and traffic at all nod
   { name: "Nodes", value: (row) => row.nodes.map(nodeLabel).join(", "), kind: () => "name muted", title: (row) => row.nodes.map(nodeLabel).join(", ") },
 ], listOptions);
 
-const ACCESS_TERMS = { open: "public", guarded: "protected" };
+const ACCESS_TERMS = { open: "public", partly_open: "partly public", guarded: "protected" };
 const ways = new Table($("ways"), "The endpoint's addresses, with the server's guards", [
   { name: "Address", value: (row) => row.place, text: addressText, kind: () => "name wide", link: webLink },
   { name: "State", value: (row) => ACCESS_TERMS[row.state] ?? row.state ?? "", kind: (row) => `pill ${row.state === "guarded" ? "good" : ""}` },
