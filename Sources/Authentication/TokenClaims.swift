@@ -34,8 +34,8 @@ public struct TokenClaims: Equatable, Sendable {
     /// `piko.hosts`, `piko.ports` and `piko.max_claims`.
     public let claimable: ClaimPermission
 
-    /// Reads the JSON text.
-    public init(_ bytes: Span<UInt8>) throws(AuthenticationError) {
+    /// Reads the JSON text. `readsPiko`: false for another application's token, in which that claim means nothing.
+    public init(_ bytes: Span<UInt8>, readsPiko: Bool = true) throws(AuthenticationError) {
         guard let claims = try? JSONValue.parse(bytes), case .object = claims else { throw .invalid(.claims) }
         expiry = try AnyCaseClaim.read("exp", in: claims) { value throws(AuthenticationError) in try Self.time(value, .down) }
         notBefore = try AnyCaseClaim.read("nbf", in: claims) { value throws(AuthenticationError) in try Self.time(value, .up) }
@@ -44,11 +44,12 @@ public struct TokenClaims: Equatable, Sendable {
         subject = try Self.text(claims["sub"])
         id = try Self.text(claims["jti"])
         audiences = try AnyCaseClaim.read("aud", in: claims, as: Self.audiences(_:))
-        let listed = try AnyCaseClaim.read("piko", in: claims, as: Self.endpoints(_:))
+        let own = readsPiko ? claims : .object([])
+        let listed = try AnyCaseClaim.read("piko", in: own, as: Self.endpoints(_:))
         hasEmptyEndpoints = listed == EndpointPermission(names: [])
         endpoints = hasEmptyEndpoints ? nil : listed
-        limits = try claims["piko"]?["limits"].map { value throws(AuthenticationError) in try QuotaLimits(claim: value) } ?? QuotaLimits()
-        claimable = ClaimPermission(claim: claims["piko"])
+        limits = try own["piko"]?["limits"].map { value throws(AuthenticationError) in try QuotaLimits(claim: value) } ?? QuotaLimits()
+        claimable = ClaimPermission(claim: own["piko"])
     }
 
     /// How many seconds the issuer's clock may be ahead. This applies to `nbf` and `iat`; `exp` is exact.

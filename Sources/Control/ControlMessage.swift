@@ -223,6 +223,12 @@ public struct TokenPort: Hashable, Sendable {
         self.listener = listener
         self.tenant = tenant
     }
+
+    /// For the keys of an entry of `proxy.issuers`. No tenant's name starts with "@".
+    public init(issuer id: String) { self.init(.proxy, tenant: "@" + id) }
+
+    /// The ID of that entry.
+    public var issuer: String? { tenant.utf8.first == UInt8(ascii: "@") ? String(tenant.dropFirst()) : nil }
 }
 
 /// What a status request asks for.
@@ -382,7 +388,7 @@ extension ControlMessage {
     /// How many descriptors must come beside this message; any other count is a broken peer.
     public var descriptorCount: Int {
         switch self {
-        case .configure: 4
+        case .configure: 5
         case .portLoan(let loan): loan.descriptorCount
         case .sibling, .dialed, .credentials: 1
         case .accepted(_, _, let peers): peers.count

@@ -51,6 +51,7 @@ package struct ServerOutline: Document {
     package var hasTenants = false
     package var hasFleet = false
     package var hasLogin = false
+    package var hasIssuers: Bool?
 
     package init() {}
 
@@ -63,6 +64,7 @@ package struct ServerOutline: Document {
         fields.map("has_tenants", &hasTenants)
         fields.map("has_fleet", &hasFleet, "Whether devices can enrol.")
         fields.map("has_login", &hasLogin, "Whether login.providers is set.")
+        fields.optional("has_issuers", &hasIssuers, "Set if proxy.issuers has an entry.")
     }
 }
 

@@ -79,6 +79,7 @@ package struct WayVerdict: Document {
     package var guards: [RuleDocument] = []
     package var needsToken = false
     package var acceptsUsers = false
+    package var publicPaths: [String]?
     package var refusal: String?
     package var summary = ""
 
@@ -97,10 +98,18 @@ package struct WayVerdict: Document {
         needsToken = way.guards.needsToken
         acceptsUsers = way.guards.acceptsUsers
         guard refusal == nil else { return }
-        var demands = guards.flatMap(\.demands).filter { $0 != RuleDocument.token && $0 != RuleDocument.tokenOrUser }
+        var demands = guards.flatMap { rule -> [String] in
+            var others = rule
+            others.requiresToken = false
+            others.acceptsUsers = false
+            return others.demands
+        }
         if needsToken { demands.append(acceptsUsers ? RuleDocument.tokenOrUser : RuleDocument.token) }
         if way.guards.needsCertificate { demands.append("a client certificate") }
         summary = demands.isEmpty ? Self.openSummary : "A visitor needs \(demands.joined(separator: ", and "))."
+        if way.guards.barriers.isEmpty || way.guards.publicPaths.isEmpty { return }
+        publicPaths = way.guards.publicPaths
+        summary += " Anyone has access to \(way.guards.publicPaths.joined(separator: ", "))."
     }
 
     fileprivate mutating func add(agentGuards: [AgentGuard]) {
@@ -113,6 +122,7 @@ package struct WayVerdict: Document {
         fields.map("guards", &guards, "A visitor must pass all of them. An agent may have more of its own.")
         fields.map("needs_token", &needsToken)
         fields.map("token_or_user", &acceptsUsers, "Whether a user's login counts as that token.")
+        fields.optional("public_paths", &publicPaths, "Set if except_paths leaves these paths without any guard.")
         fields.map("refusal", &refusal, "Why nobody has access.")
         fields.map("summary", &summary, "Who has access, in words.")
     }
@@ -122,11 +132,13 @@ package struct WayVerdict: Document {
 package struct WayDocument: Document {
     package enum State: String, FieldWord {
         case open, guarded, closed
+        case partlyOpen = "partly_open"
 
         /// The manual's word. Programs read the raw value.
         package var term: String {
             switch self {
             case .open: "public"
+            case .partlyOpen: "partly public"
             case .guarded: "protected"
             case .closed: "closed"
             }
@@ -144,14 +156,16 @@ package struct WayDocument: Document {
         address = way.address.text
         self.way = way.address.kind
         verdict = WayVerdict(way)
-        if !way.guards.barriers.isEmpty { state = .guarded }
+        if !way.guards.barriers.isEmpty { state = way.guards.publicPaths.isEmpty ? .guarded : .partlyOpen }
         if way.closure != nil { state = .closed }
     }
 
     package mutating func map(_ fields: inout Fields) {
         fields.map("address", &address, "A URL, except for the ways header and connect.")
         fields.map("way", &way, "What chooses the endpoint.")
-        fields.map("state", &state, "open means public: strangers have access, even if some IP addresses are denied.")
+        fields.map(
+            "state", &state,
+            "open means public: strangers have access, even if some IP addresses are denied. With partly_open, they have it on some paths.")
         verdict.map(&fields)
     }
 }
@@ -166,6 +180,8 @@ package struct Explanation: Document {
     package var agentGuards: [String] = []
     /// Of the URL's way, or of the endpoint's easiest one.
     package var verdict = WayVerdict()
+    package var rules: [RuleDocument]?
+    package var excepted: [RuleDocument]?
     package var notes: [String] = []
     package var ways: [WayDocument] = []
 
@@ -196,6 +212,8 @@ package struct Explanation: Document {
         fields.map("agents", &agents, "Its tunnels in the whole cluster.")
         fields.map("agent_guards", &agentGuards, "The guards that all its agents are known to enforce themselves, such as password.")
         verdict.map(&fields)
+        fields.optional("rules", &rules, "The rules that apply, including those without a guard.")
+        fields.optional("excepted", &excepted, "The rules that match, but whose except leaves the endpoint out.")
         fields.map("notes", &notes)
         fields.map("ways", &ways, "All addresses of the endpoint. A URL or a port selects one.")
     }

@@ -7,6 +7,56 @@ package import PikoServerSettings
 extension GuardList.Source: FieldWord {}
 extension AffinityChoice: FieldWord {}
 
+/// The keys of a rule for exceptions and for an API's callers. Requests and answers have them in the same form.
+package struct CallerSettings: Sendable, Equatable {
+    package var except: [String]?
+    package var exceptPaths: [String]?
+    package var issuer: String?
+    package var audience: String?
+    package var subjects: [String]?
+    package var subjectHeader: String?
+    package var visitorRateMax: String?
+    package var origins: [String]?
+
+    package init() {}
+
+    init(_ rule: EndpointRule) {
+        func given<Value: Collection>(_ value: Value) -> Value? { value.isEmpty ? nil : value }
+        except = given(rule.except)
+        exceptPaths = given(rule.exceptPaths)
+        issuer = given(rule.jwt.issuer)
+        audience = given(rule.jwt.audience)
+        subjects = given(rule.jwt.subjects)
+        subjectHeader = given(rule.subjectHeader)
+        visitorRateMax = given(rule.visitorRateText)
+        origins = given(rule.corsOrigins)
+    }
+
+    /// Whether it has more than exceptions.
+    var hasEffect: Bool { [issuer, audience, subjectHeader, visitorRateMax, subjects?.first, origins?.first].contains { $0 != nil } }
+
+    mutating func map(_ fields: inout Fields) {
+        fields.optional("except", &except, limits: .items(256), flag: "except PATTERN", "Leave these endpoints out.")
+        fields.optional(
+            "except_paths", &exceptPaths, limits: .items(64), flag: "except-path PATH",
+            "Skip this rule's guards on these paths, such as /webhook or /static/*.")
+        fields.optional(
+            "jwt_issuer", &issuer, flag: "jwt-issuer ID", "Admit only visitors with an access token of this entry of proxy.issuers.")
+        fields.optional("jwt_audience", &audience, flag: "jwt-audience TEXT", "The audience that the access token must have.")
+        fields.optional(
+            "jwt_subjects", &subjects, limits: .items(256), flag: "jwt-subject PATTERN",
+            "The subjects whose access tokens count; * stands for any text. Repeat the flag for each pattern.")
+        fields.optional(
+            "subject_header", &subjectHeader, flag: "subject-header NAME", "Tell the service the checked token's subject in this header.")
+        fields.optional(
+            "max_visitor_rate", &visitorRateMax, flag: "max-visitor-rate RATE",
+            "How many requests one visitor may send per minute to an endpoint on each node, such as 600/m.")
+        fields.optional(
+            "cors_origins", &origins, limits: .items(256), flag: "cors-origin ORIGIN",
+            "Let pages of these origins call the endpoint, without cookies. * stands for one label, or alone for every origin.")
+    }
+}
+
 /// The guards, limits and preferences of one pattern.
 package struct RuleSettings: RequestDocument {
     package var addresses: [String]?
@@ -22,6 +72,7 @@ package struct RuleSettings: RequestDocument {
     package var provider: String?
     package var isWithoutTenant: Bool?
     package var affinity: AffinityChoice?
+    package var callers = CallerSettings()
 
     package init() {}
 
@@ -57,10 +108,11 @@ package struct RuleSettings: RequestDocument {
             "Leave the endpoints of tenants out. An existing rule keeps its choice unless you give this.")
         fields.optional(
             "affinity", &affinity, flag: "affinity MODE", "Keep each client at one agent: by cookie, by address, or off.")
+        callers.map(&fields)
         fields.require(
             requiresToken != true || acceptsUsers != true, field: "token_or_user", "can't be combined with require_token; give one of them")
         let hasList = [addresses, emails, domains, groups, publicPaths].contains { $0?.isEmpty == false }
-        let hasValue = bodyBytesMax != nil || requestRateMax != nil || timeout != nil || affinity != nil
+        let hasValue = bodyBytesMax != nil || requestRateMax != nil || timeout != nil || affinity != nil || callers.hasEffect
         fields.require(
             requiresToken == true || acceptsUsers == true || hasList || hasValue, field: "match",
             "has no guard; give one, such as allow_ip, require_token or allow_email, or a limit, timeout or affinity")
@@ -99,6 +151,8 @@ package struct RuleDocument: ChangeAnswer {
     package var timeout: String?
     package var bodyBytesMax: Int?
     package var requestRateMax: Int?
+    package var callers = CallerSettings()
+    package var waivesToken: Bool?
     package var summary = ""
     package var result: String?
     package var receipt = Receipt()
@@ -120,6 +174,8 @@ package struct RuleDocument: ChangeAnswer {
         forwardAuth = rule.hasForwardAuth ? rule.forwardAuth.endpointID : nil
         bodyBytesMax = rule.bodyBytesMax > 0 ? rule.bodyBytesMax : nil
         requestRateMax = rule.requestRateMax > 0 ? rule.requestRateMax : nil
+        callers = CallerSettings(rule)
+        waivesToken = rule.addsUp && rule.waivesToken ? true : nil
         summarize(with: RulePreferences([rule]))
     }
 
@@ -128,13 +184,16 @@ package struct RuleDocument: ChangeAnswer {
         timeout = preferences.timeout?.settingText
         summary = demands.isEmpty ? "no guard" : demands.joined(separator: " and ")
         if !values.isEmpty { summary += " (\(values.joined(separator: ", ")))" }
+        if waivesToken == true { summary += " (in place of the usual token)" }
+        if let except = callers.except { summary += " (not for \(except.joined(separator: ", ")))" }
     }
 
     /// The keys that are no guards, as a file has them.
     package var values: [String] {
         let all: KeyValuePairs<String, String?> = [
             "timeout": timeout, "max_body_bytes": bodyBytesMax?.description, "max_request_rate": requestRateMax?.description,
-            "affinity": affinity?.rawValue,
+            "affinity": affinity?.rawValue, "max_visitor_rate": callers.visitorRateMax, "subject_header": callers.subjectHeader,
+            "cors_origins": callers.origins?.joined(separator: " "),
         ]
         return all.compactMap { key, value in value.map { "\(key): \($0)" } }
     }
@@ -166,9 +225,18 @@ package struct RuleDocument: ChangeAnswer {
         if !denied.isEmpty { demands.append("an address outside \(denied.joined(separator: ", "))") }
         if requiresToken { demands.append(Self.token) }
         if acceptsUsers { demands.append(Self.tokenOrUser) }
-        if !people.isEmpty { demands.append("a login as \(people.joined(separator: " or "))\(exceptions)") }
+        let login = people.isEmpty ? nil : "a login as \(people.joined(separator: " or "))\(exceptions)"
+        let proofs = [accessToken, login].compactMap(\.self)
+        if !proofs.isEmpty { demands.append(proofs.joined(separator: ", or ")) }
         if let forwardAuth { demands.append("the approval of \(forwardAuth)") }
-        return demands
+        guard let paths = callers.exceptPaths else { return demands }
+        return demands.map { "\($0) (except on \(paths.joined(separator: ", ")))" }
+    }
+
+    private var accessToken: String? {
+        guard let issuer = callers.issuer, let audience = callers.audience, let subjects = callers.subjects else { return nil }
+        let holders = subjects == ["*"] ? "any subject" : "the subject \(subjects.joined(separator: " or "))"
+        return "an access token of \(issuer) for \(audience) with \(holders)"
     }
 
     package static let token = "a token"
@@ -198,6 +266,8 @@ package struct RuleDocument: ChangeAnswer {
         fields.optional("timeout", &timeout, "Set if the rule overrides proxy.timeout.")
         fields.optional("max_body_bytes", &bodyBytesMax)
         fields.optional("max_request_rate", &requestRateMax)
+        callers.map(&fields)
+        fields.optional("token_waived", &waivesToken, "Set if the rule's guard replaces the port's or the tenant's token.")
         fields.map("summary", &summary, "What a visitor needs, in words.")
         fields.optional("result", &result, "After a change: what a visitor of one of the rule's endpoints needs, with all other guards.")
         receipt.map(&fields)

@@ -9,10 +9,9 @@ extension TenantKeys {
     package static func settings(of tenant: TenantConfig) -> JSONValue {
         let plain = object(tenant.flattened, at: "")
         let routes = tenant.routes.map { item($0, HostRoute.schema, defaults: HostRoute(), at: "routes") }
-        let entries = tenant.endpoints.map { item($0, EndpointRule.schema, defaults: EndpointRule(), at: rules) }
-        let readable = plain.updating(fields: [
-            "routes": routes.isEmpty ? nil : .array(routes), "endpoints": entries.isEmpty ? nil : .array(entries),
-        ])
+        let entries = tenant.endpoints.map { item($0, EndpointRule.schema, defaults: EndpointRule(), at: RuleKey.rules) }
+        let lists = [("routes", routes), (tenant.endpoints.key, entries)].filter { !$1.isEmpty }
+        let readable = plain.updating(lists.map { JSONMember($0, .array($1)) })
         // The one-line form of routes and rules is always exact.
         return keepsLists(of: tenant, readable) ? readable : plain
     }

@@ -11,7 +11,7 @@ package enum TenantKeys {
             case string, boolean, integer
         }
 
-        /// Without the indexes of lists: "endpoints.login.provider".
+        /// Without the indexes of lists: "rules.login.provider".
         let path: String
         let kind: Kind
         let isList: Bool
@@ -29,12 +29,13 @@ package enum TenantKeys {
         }
 
         /// A rule's secrets are its headers, which are written as a map.
-        var holdsHeaders: Bool { isSecret && path.hasPrefix(rules + ".") }
+        var holdsHeaders: Bool { isSecret && isOfRule }
+        var isOfRule: Bool { ruleLists.contains { path.hasPrefix($0 + ".") } }
     }
 
-    static let rules = "endpoints"
+    static let ruleLists = [RuleKey.rules, RuleKey.endpoints]
     /// The lists whose items have keys, with the names of their schemas.
-    private static let itemNames = [rules: "TenantRule", "routes": "TenantRoute"]
+    private static let itemNames = [RuleKey.rules: "TenantRule", RuleKey.endpoints: "TenantRule", "routes": "TenantRoute"]
     /// Its items may be numbers or texts.
     private static let ports = "claims.ports"
 
@@ -45,7 +46,7 @@ package enum TenantKeys {
         let own = settings.map { Key($0, path: String($0.path.dropFirst("upstream.tenants.0.".count))) }
         return own.filter { !["id", "suspended"].contains($0.path) }
             + HostRoute.schema.settings.map { Key($0, path: "routes.\($0.path)") }
-            + EndpointRule.schema.settings.map { Key($0, path: "\(rules).\($0.path)") }
+            + ruleLists.flatMap { list in EndpointRule.schema.settings.map { Key($0, path: "\(list).\($0.path)") } }
     }()
 
     static let byPath = Dictionary(uniqueKeysWithValues: all.map { ($0.path, $0) })
@@ -110,7 +111,7 @@ package enum TenantKeys {
         } else if key.isList {
             schema = Schemas.type("array", ["items": schema])
             // A rule refuses an empty list, so generated clients must be able to leave it out.
-            if key.path.hasPrefix(rules + ".") { schema = Schemas.nullable(schema) }
+            if key.isOfRule { schema = Schemas.nullable(schema) }
         }
         let secrecy = key.isSecret ? "Reads as ***. Write *** to keep it." : ""
         return Schemas.described(schema, [key.help, secrecy].filter { !$0.isEmpty }.joined(separator: " "))

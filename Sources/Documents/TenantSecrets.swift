@@ -26,6 +26,7 @@ package enum TenantSecrets {
             known[place, default: []].append(value)
             return value
         }
+        let field = settings[RuleKey.endpoints] == nil ? RuleKey.rules : RuleKey.endpoints
         var missing: Place?
         var kept: [(place: Place, value: String)] = []
         let restored = changing(settings, at: Place()) { place, value in
@@ -37,10 +38,10 @@ package enum TenantSecrets {
         }
         // One of several rules with the same pattern and header is gone.
         for (place, value) in kept where known[place, default: []].contains(where: { $0 != value }) {
-            throw Refusal(field: TenantKeys.rules, "*** does not tell which \(place.header) stays for \"\(place.rule)\"; write it out")
+            throw Refusal(field: field, "*** does not tell which \(place.header) stays for \"\(place.rule)\"; write it out")
         }
         guard let missing else { return restored }
-        throw Refusal(field: TenantKeys.rules, "the rule for \"\(missing.rule)\" has no value of \(missing.header) to keep; write it out")
+        throw Refusal(field: field, "the rule for \"\(missing.rule)\" has no value of \(missing.header) to keep; write it out")
     }
 
     private static func changing(_ json: JSONValue, at place: Place, _ change: Change) -> JSONValue {
@@ -52,17 +53,19 @@ package enum TenantSecrets {
             return .array(items.map { changing($0, at: place, change) })
         case .object(let members):
             var inner = place
-            if place.path == TenantKeys.rules, let match = json["match"] { inner.rule = match.string ?? match.documentText }
+            if place.path == RuleKey.rules, let match = json["match"] { inner.rule = match.string ?? match.documentText }
             return .object(
                 members.map { member in
                     if key?.holdsHeaders == true {
                         inner.header = member.name.lowercased()
                     } else {
-                        inner.path = TenantKeys.path(member.name, in: place.path)
+                        let path = TenantKeys.path(member.name, in: place.path)
+                        // A value stays when its list moves from one key to the other.
+                        inner.path = path == RuleKey.endpoints ? RuleKey.rules : path
                     }
                     return JSONMember(member.name, changing(member.value, at: inner, change))
                 })
-        case .string(let text) where place.path == TenantKeys.rules:
+        case .string(let text) where place.path == RuleKey.rules:
             return .string(changing(ruleText: text, change))
         case .string(let text) where key?.holdsHeaders == true && place.header.isEmpty:
             return .string(changing(headerLine: text, at: place, change))
@@ -87,7 +90,7 @@ package enum TenantSecrets {
         let rule = (try? EndpointRule(settingText: text))?.match ?? ""
         let pairs = text.pieces(between: "&").map(String.init).map { pair in
             let name = pair.prefix { $0 != "=" }
-            let path = TenantKeys.path(name.filter { !$0.isWhitespace }, in: TenantKeys.rules)
+            let path = TenantKeys.path(name.filter { !$0.isWhitespace }, in: RuleKey.rules)
             guard TenantKeys.byPath[path]?.isSecret == true else { return pair }
             guard let line = PercentText.decode(String(pair.dropFirst(name.count + 1))) else { return pair }
             let changed = changing(headerLine: line, at: Place(path: path, rule: rule), change)

@@ -1,4 +1,4 @@
-// A node's own `endpoints` replace the cluster's list. This finds the applied guards that they would hide.
+// A node's own rules replace the cluster's list. This finds the applied guards that they would hide.
 
 package import PikoConfig
 import PikoReactor
@@ -8,12 +8,15 @@ package import PikoServerSettings
 package enum AppliedGuards {
     package static func check(_ config: ServerConfig, stateFolder folder: String) throws(ConfigError) {
         let applied = try SettingValues(appliedIn: folder).rules
-        guard let hidden = LostGuards.patterns(from: applied, to: config.rules.endpoints).first else { return }
-        throw ConfigError(
-            """
-            endpoints: this node's own list would hide the cluster's guard for "\(hidden)"; remove the list from the node's file and \
-            flags, and change the rules with piko server apply
-            """)
+        let own = config.rules.endpoints
+        if applied.isEmpty || own == applied { return }
+        let cure = "remove the list from the node's file and flags, and change the rules with piko server apply"
+        // Whoever writes `rules` expects them to add up, also with the cluster's.
+        if own.addsUp { throw ConfigError("\(own.key): this node's own list would hide the cluster's; \(cure)") }
+        if let hidden = LostGuards.patterns(from: applied, to: own).first {
+            throw ConfigError("\(own.key): this node's own list would hide the cluster's guard for \"\(hidden)\"; \(cure)")
+        }
+        try FirstMatchList(own).check(after: applied)
     }
 }
 
@@ -37,10 +40,11 @@ extension SettingValues {
 
     package var rules: [EndpointRule] { (texts["endpoints"] ?? []).map(GuardList.entry) }
 
-    /// The lists of `upstream.tenants`.
-    package var tenantRules: [(key: String, tenant: String, rules: [EndpointRule])] {
+    /// The lists of `upstream.tenants`. `prefix`: the path of the tenant, with a final dot.
+    package var tenantRules: [(prefix: String, tenant: String, rules: [EndpointRule])] {
         texts.keys.filter { $0.hasSuffix(".endpoints") }.sorted().map { key in
-            (key, self[key.dropLast("endpoints".count) + "id"], texts[key, default: []].map(GuardList.entry))
+            let prefix = String(key.dropLast("endpoints".count))
+            return (prefix, self[prefix + "id"], texts[key, default: []].map(GuardList.entry))
         }
     }
 }

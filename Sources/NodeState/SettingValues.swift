@@ -6,6 +6,7 @@ internal import PikoServerSettings
 /// A server's given keys.
 package struct SettingValues: Equatable, Sendable {
     /// Each key's value, or its items. A list of maps has an empty entry, and keys such as "proxy.ports.0.route".
+    /// A list of `rules` has the key "endpoints" (`RuleKey`).
     package var texts: [String: [String]]
 
     /// With a domain, these sections count even when they are empty.
@@ -27,6 +28,15 @@ package struct SettingValues: Equatable, Sendable {
             settings += (0..<list.count(config)).flatMap(list.settings)
         }
         for setting in settings where paths.contains(setting.path) { texts[setting.path] = setting.texts(config) }
+        let lists = config.upstream.tenants.enumerated().map { ("upstream.tenants.\($0).", $1.endpoints) }
+        for (prefix, rules) in [("", config.rules.endpoints)] + lists {
+            let (key, storedKey) = (prefix + RuleKey.rules, prefix + RuleKey.endpoints)
+            if paths.contains(key), paths.contains(storedKey) {
+                let message = "\(key): \(RuleKey.conflict)"
+                throw ConfigError(file?.placing(message, environment: invocation.expandsEnvironment ? environment : nil) ?? message)
+            }
+            if texts.removeValue(forKey: key) != nil || paths.contains(storedKey) { texts[storedKey] = rules.map(\.settingText) }
+        }
         for section in Self.meaningfulSections where paths.contains(section) && under(section).texts.isEmpty { texts[section] = [] }
     }
 

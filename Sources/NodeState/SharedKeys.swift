@@ -15,7 +15,7 @@ package enum SharedKeys {
 
     private static let sections = [
         "proxy", "upstream", "admin.auth", "trusted_proxies", "login", "endpoints", "acme", "fleet", "stream", "server.domain",
-        "cluster.id", "events", "admin.host",
+        "cluster.id", "events", "admin.host", "rules",
     ]
     /// A node's own value for one of these is no problem.
     private static let tuning = [

@@ -235,7 +235,7 @@ public struct ServerConfig: Configuration {
                 Tenants, each with its own keys and endpoint names (docs/tenants.md). If any tenant is set, every agent must belong \
                 to a tenant. Only without server.domain; with it, use piko tenants.
                 """),
-            TCPPortConfig.list, RulesConfig.list,
+            TCPPortConfig.list, RulesConfig.list, TokenIssuer.list,
         ],
         // Only the proxy port is connected to by other nodes with TLS settings of its own.
         ignored: ["upstream.tls.client", "admin.tls.client"])
@@ -311,7 +311,7 @@ public struct ServerConfig: Configuration {
     /// What each port, and each tenant at it, asks of tokens, with the path of its settings.
     public var tokenSettings: [(path: String, auth: AuthConfig)] {
         let ports = [("proxy.auth", proxy.auth), ("upstream.auth", upstream.auth), ("admin.auth", admin.auth)]
-        return ports
+        return ports + rules.issuers.map { ("\(TokenIssuer.key).\($0.id)", $0.auth) }
             + upstream.tenants.flatMap { tenant in
                 [("upstream.tenants.\(tenant.id).auth", tenant.auth), ("upstream.tenants.\(tenant.id).proxy_auth", tenant.proxyAuth)]
             }

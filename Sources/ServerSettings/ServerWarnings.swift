@@ -5,13 +5,13 @@ public import PikoConfig
 extension ServerConfig {
     public var warnings: [ConfigWarning] {
         // Only the first warnings are logged, and shared keys matter most.
-        sharedKeyWarnings + RulesConfig.warnings(self) + ACMEWarnings.all(self) + weakSecrets
+        sharedKeyWarnings + rules.keyWarnings + ACMEWarnings.all(self) + weakSecrets
     }
 
     /// What a change would refuse, but a start accepts. The node lists these as problems.
     package var guardProblems: [String] {
         let sharedKeys = SharedTenantKey.all(in: upstream.tenants).map(\.pair).filter(\.isStored)
-        return InheritedGuard.all(in: self).map(\.warning) + HostPatterns.all(in: self) + sharedKeys.map { "\($0.section): \($0.message)" }
+        return RulesConfig.problems(self) + HostPatterns.all(in: self) + sharedKeys.map { "\($0.section): \($0.message)" }
     }
 
     /// A pair with a stored tenant is a listed problem instead.

@@ -166,8 +166,10 @@ enum NodeStart {
         let usage = try orFail("usage") { () throws(SystemError) in
             try UsageMemory.taken(state.usage, state.setup.config.stateFolder)
         }
-        return Node(
-            parts, taking: state, memory: NodeMemory(counters: memory, region: region, quotas: quotas, agents: agents, usage: usage))
+        let all = try orFail("rates") { () throws(SystemError) in
+            try NodeMemory(counters: memory, region: region, quotas: quotas, agents: agents, usage: usage)
+        }
+        return Node(parts, taking: state, memory: all)
     }
 
     /// A process that is pid 1 has everybody's orphans to reap. Not before all children of our own are known.

@@ -9,6 +9,11 @@ public enum PercentText {
         encode(bytes: Array(text.utf8)) { ASCII.isAlphanumeric($0, or: "-._~") || kept.utf8.contains($0) }
     }
 
+    /// A token's `sub`, as a service gets it in a header.
+    public static func encode(subject: [UInt8]) -> String {
+        encode(bytes: subject) { ASCII.isAlphanumeric($0, or: "-._~!#$&'()*+/:;=?@[]|") }
+    }
+
     public static func encode(bytes: [UInt8], keeping isKept: (UInt8) -> Bool) -> String {
         var output: [UInt8] = []
         for byte in bytes {

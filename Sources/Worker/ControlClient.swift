@@ -73,7 +73,8 @@ final class ControlClient: MessageDelegate {
             let counters = descriptors.take(.file)
             let quotas = descriptors.take(.file)
             let agents = descriptors.take(.file)
-            configure(setup, counters, quotas, agents, descriptors.take(.file))
+            let usage = descriptors.take(.file)
+            configure(setup, counters, quotas, agents, usage, descriptors.take(.file))
             return
         }
         if let update = FeatureUpdate(message, fields) {
@@ -285,13 +286,13 @@ final class ControlClient: MessageDelegate {
 
     private func configure(
         _ setup: WorkerSetup, _ counters: consuming OwnedDescriptor?, _ quotas: consuming OwnedDescriptor?,
-        _ agents: consuming OwnedDescriptor?, _ usage: consuming OwnedDescriptor?
+        _ agents: consuming OwnedDescriptor?, _ usage: consuming OwnedDescriptor?, _ rates: consuming OwnedDescriptor?
     ) {
         guard worker == nil else {
             end("control socket: configured twice")
             return
         }
-        guard let counters, let quotas, let agents, let usage else {
+        guard let counters, let quotas, let agents, let usage, let rates else {
             end("a descriptor for shared memory is missing")
             return
         }
@@ -303,6 +304,8 @@ final class ControlClient: MessageDelegate {
             let table = AgentTable(loop, region, setup: setup, log: telemetry.log)
             let worker = Worker(
                 loop, setup: setup, config: config, telemetry: telemetry, quotas: account, agents: table, supervisor: supervisor)
+            guard let rateTable = VisitorRateTable(try SharedRegion(adopting: rates)) else { return end("the table of rates is too small") }
+            worker.authentications.visitors.rates = rateTable
             self.worker = worker
             noteRead("server", config.workerSettings, worker)
             if !credentials.isEmpty { try useCredentials(worker) }

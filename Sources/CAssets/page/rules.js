@@ -5,12 +5,13 @@ import { confirmChange, words } from "./dialog.js";
 
 /** What the API says about a rule beside its settings. */
 const READ_ONLY = ["match", "source", "summary"];
+const TEXTS = ["timeout", "jwt_issuer", "jwt_audience", "subject_header", "max_visitor_rate"];
 const LOGIN_LISTS = ["allow_email", "allow_domain", "allow_group"];
 
 const pathOf = (rule) => `rules/${encodeURIComponent(rule.match)}`;
 const isSet = (value) => Array.isArray(value) ? value.length > 0 : Boolean(value);
 const hasLogin = (settings) => LOGIN_LISTS.some((name) => isSet(settings[name]));
-const hasGuard = (settings) => hasLogin(settings) || isSet(settings.allow_ip) || settings.require_token || settings.token_or_user;
+const hasGuard = (settings) => hasLogin(settings) || isSet(settings.allow_ip) || isSet(settings.jwt_issuer) || settings.require_token || settings.token_or_user;
 
 function tokenField(rule, offersLogin) {
   const choices = [["", "not required"]];
@@ -32,6 +33,17 @@ function ruleFields(rule, kind) {
     list("allow_group", "Groups", "Anyone who logs in as a member. Separate them with a comma and a space."),
     list("public_paths", "Public paths", "Paths that need no login, such as /healthz."),
   ];
+  const text = (name, label, hint) => ({ name, label, hint, value: rule[name] ?? "" });
+  const accessTokens = [
+    text("jwt_issuer", "Issuer", "An ID in proxy.issuers. Callers must send one of its access tokens."),
+    text("jwt_audience", "Audience", "What the access token must be for."),
+    list("jwt_subjects", "Subjects", "Whose access tokens count; * stands for any text. Separate them with a comma and a space."),
+  ];
+  const callers = [
+    list("except_paths", "Except on paths", "Paths that skip this rule's guards, such as /webhook."),
+    text("subject_header", "Subject header", "Tells the service whose token was checked, such as X-Customer."),
+    list("cors_origins", "CORS origins", "Pages that may call the endpoint, such as https://app.example.com."),
+  ];
   const scope = {
     name: "without_tenant", label: "Tenants' endpoints of this name", value: rule.without_tenant ? "yes" : "",
     choices: [["yes", "leave them out"], ["", "cover them too"]],
@@ -40,20 +52,24 @@ function ruleFields(rule, kind) {
     list("allow_ip", "Addresses", "Addresses or networks, such as 203.0.113.0/24."),
     ...offersLogin || hasLogin(rule) ? login : [],
     tokenField(rule, offersLogin),
+    ...session.server.has_issuers && isHTTP || rule.jwt_issuer ? accessTokens : [],
+    ...isHTTP ? callers : [],
     (isHTTP || rule.timeout) && { name: "timeout", label: "Timeout", value: rule.timeout ?? "", hint: "How long to wait for a response, such as 10m." },
     (isHTTP || rule.max_body_bytes) && limit("max_body_bytes", "Body limit", "In bytes. The lowest limit of all rules applies."),
     limit("max_request_rate", "Requests a second", "On each node. The lowest limit of all rules applies."),
+    text("max_visitor_rate", "Requests of one visitor", "A minute, on each node, such as 600/m."),
     session.server.has_tenants && !rule.match.includes("/") && scope,
   ].filter(Boolean);
 }
 
 /** The setting that a field's text stands for. */
 function parse(name, text, before) {
-  if (name === "timeout") return text.trim();
+  if (TEXTS.includes(name)) return text.trim();
   if (name.startsWith("max_")) return Number(text);
   if (text === before?.join(", ")) return before;
   // A group may be called "Field service" or "cn=staff,ou=groups". Its parts would be other groups.
-  return name === "allow_group" ? text.split(", ").map((one) => one.trim()).filter(Boolean) : words(text);
+  const mayHaveBlanks = name === "allow_group" || name === "jwt_subjects";
+  return mayHaveBlanks ? text.split(", ").map((one) => one.trim()).filter(Boolean) : words(text);
 }
 
 /** The rule's settings after the form. A request replaces the whole rule, so it repeats every key that the form lacks. */

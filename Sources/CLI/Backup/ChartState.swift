@@ -48,7 +48,8 @@ struct ChartState {
                 "upstream.tenants_dir: the backup has tenants in files; mount them with extraVolumes, and set this key in server.config")
         }
         if let pattern = [shared, own].flatMap({ LostGuards.patterns(from: $0.rules, to: after.rules) }).first {
-            throw ConfigError("endpoints: \"\(pattern)\" would lose a guard of the backup; correct or remove server.config.endpoints")
+            let key = after.rules.key
+            throw ConfigError("\(key): \"\(pattern)\" would lose a guard of the backup; correct or remove server.config.\(key)")
         }
         droppedKeys = before.keys.filter { before.under($0) != after.under($0) }
 

@@ -15,7 +15,7 @@ enum RuleCommands {
     ]
 
     private static let allFlags = ManageCommand.flags(of: RuleSettings.self)
-    private static let optionNames = ["provider", "without-tenant"]
+    private static let optionNames = ["provider", "without-tenant", "except", "except-path"]
     private static let guardFlags = allFlags.filter { !optionNames.contains($0.name) }
     private static let options = allFlags.filter { optionNames.contains($0.name) } + [ManageCommand.dryRun]
 
@@ -23,7 +23,8 @@ enum RuleCommands {
         name: "rules", summary: "Protect endpoints, and list who may visit them.",
         details: """
             A rule lifts no other guard or limit. It applies on all nodes, beside the lists in files, and no reload or apply removes it. \
-            For a timeout or an affinity, an exact name wins, then the pattern with the most characters besides *, then the file.
+            For a timeout or an affinity, an exact name wins, then the pattern with the most characters besides *, then the file. \
+            See docs/rules.md.
             """,
         examples: [ExampleSpec("piko rules add ada-wiki --allow-ip 203.0.113.0/24", "Admit only the office:")],
         subcommands: [
@@ -31,12 +32,15 @@ enum RuleCommands {
                 "add", "Protect endpoints.",
                 """
                 A visitor must meet each kind of flag; emails, domains and groups are one kind. Connections that don't will close. If \
-                the pattern has a rule already, its other keys stay and its lists grow.
+                the pattern has a rule already, its other keys stay and its lists grow. Only set gives such a rule an exception.
                 """,
                 arguments: pattern, flags: guardFlags, needsFlag: true, otherFlags: options,
                 ExampleSpec("piko rules add ada-wiki --allow-domain example.com", "Ask visitors to log in:"),
                 ExampleSpec("piko rules add 'pump-*' --require-token --without-tenant", "Keep your own fleet private:"),
                 ExampleSpec("piko rules add '*/box-*' --token-or-user", "Let your users open customers' devices in a browser:"),
+                ExampleSpec("piko rules add ada-hooks --require-token --except-path /webhook", "Keep only one path public:"),
+                ExampleSpec(
+                    "piko rules add ada-api --jwt-issuer auth0 --jwt-audience api --jwt-subject '*'", "Check customers' access tokens:"),
                 ExampleSpec("piko rules add ada-model --timeout 10m", "Wait longer for one endpoint's responses:"),
                 ExampleSpec("piko rules add ada-mcp --affinity address", "Keep each client at one of several agents:")),
             ManageCommand.spec(
@@ -72,6 +76,8 @@ enum RuleCommands {
             // Split at its blanks or commas, "Domain Admins" would admit two other groups.
             let groups = command.invocation.flags.filter { $0.name == "allow-group" }.map(\.value)
             if !groups.isEmpty { request.settings.groups = groups }
+            let subjects = command.invocation.flags.filter { $0.name == "jwt-subject" }.map(\.value)
+            if !subjects.isEmpty { request.settings.callers.subjects = subjects }
             func sentence(_ answer: JSONValue) -> String {
                 let rule = RuleDocument(answer)
                 let result = rule.result.map { "\n" + VisibleText.escaping($0) } ?? ""
@@ -105,6 +111,12 @@ enum RuleCommands {
             lines.append("Agents:    \(explanation.agents)")
         }
         lines += explanation.verdict.guards.map { "Guard:     \($0.summary) (\($0.source): \($0.match))" }
+        let guards = explanation.verdict.guards
+        let others = (explanation.rules ?? []).filter { rule in
+            !rule.values.isEmpty || !guards.contains { $0.match == rule.match && $0.source == rule.source }
+        }
+        lines += others.map { "Rule:      \($0.summary) (\($0.source): \($0.match))" }
+        lines += (explanation.excepted ?? []).map { "Excepted:  \($0.summary) (\($0.source): \($0.match))" }
         for way in explanation.ways where hasSeveralWays {
             lines.append("Access:    \(way.address) is \(way.state.term)." + (way.state == .open ? "" : " \(way.verdict.summary)"))
         }

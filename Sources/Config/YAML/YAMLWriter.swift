@@ -121,6 +121,8 @@ extension Configuration {
         var names: [String] = []
         for setting in settings where setting.path.hasPrefix(prefix) {
             if EmptyAllowLists.isAllowList(setting.path), setting.texts(root).isEmpty { continue }
+            // Two keys may name one list, and a file must not have both.
+            if setting.itemForm != nil, setting.refusesNull, setting.texts(root).isEmpty { continue }
             if root.unsetKeys.contains(setting.path) { continue }
             let name = String(setting.path.dropFirst(prefix.count).prefix { $0 != "." })
             if !names.contains(name) { names.append(name) }

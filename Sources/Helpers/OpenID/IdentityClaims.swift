@@ -68,7 +68,7 @@ struct IdentityClaims {
 
     var identity: LoginIdentity {
         var identity = LoginIdentity()
-        identity.subject = PercentText.encode(subject, keeping: "!#$&'()*+/:;=?@[]|")
+        identity.subject = PercentText.encode(subject: Array(subject.utf8))
         identity.email = email ?? ""
         identity.domain = EmailList.domain(of: identity.email) ?? ""
         // Anybody can open a Google account with a company's address. Only `hd` proves that the company manages it.

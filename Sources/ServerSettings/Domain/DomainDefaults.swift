@@ -26,9 +26,15 @@ public struct DomainDefaults {
     static func mistakes(_ config: ServerConfig) -> [ToleratedError] {
         guard !config.server.domain.isEmpty else { return [] }
         let ports = [("proxy.bind_addr", config.proxy.bindAddress), ("upstream.bind_addr", config.upstream.bindAddress)]
-        return ports.filter { $1.port == 0 }.map { key, _ in
+        let withoutPort = ports.filter { $1.port == 0 }.map { key, _ in
             ToleratedError(key, "\(key): server.domain needs a fixed port, because invites and public URLs name it; write one such as :443")
         }
+        guard config.proxy.auth.assumesRequiredEndpoints else { return withoutPort }
+        let message = """
+            proxy.auth: needs require_endpoints, because every token of its issuer would open every private endpoint; write true, or false \
+            to allow that. To check the tokens of an API's customers, use jwt in a rule instead (docs/rules.md)
+            """
+        return withoutPort + [ToleratedError("proxy.auth.require_endpoints", message)]
     }
 
     func apply(to config: inout ServerConfig) throws(ConfigError) {
@@ -125,6 +131,10 @@ public struct DomainDefaults {
         if !config.upstream.auth.isEnabled { config.upstream.auth.hmacSecretKeyFile = files.agentKey }
         // An operator who configures clients' tokens expects every client to need one, even if the section came out empty.
         let isPrivate = given.has("proxy.auth")
+        if config.proxy.auth.trustsIssuer, !given.has("proxy.auth.require_endpoints") {
+            config.proxy.auth.requiresEndpoints = true
+            config.proxy.auth.assumesRequiredEndpoints = true
+        }
         if !config.proxy.auth.isEnabled { config.proxy.auth.hmacSecretKeyFile = files.clientKey }
         if !given.has("proxy.public_http") { config.proxy.visitors.isHTTPPublic = !isPrivate }
         // Pass-through checks neither tokens nor client certificates, so it is only for servers whose visitors need neither.

@@ -62,7 +62,7 @@ package struct WayComparison {
             if after.has(.login), !before.has(.login) { effects.append(.needsLogin) }
             if effects.isEmpty { effects.append(.narrowed) }
         }
-        if !after.keep(before) { effects.append(after.barriers.isEmpty && !before.barriers.isEmpty ? .opened : .widened) }
+        if !after.keep(before) { effects.append(after.open(after: before) ? .opened : .widened) }
         if known.count == Self.knownMax { known.removeFirst() }
         known.append((before, after, effects))
         return effects

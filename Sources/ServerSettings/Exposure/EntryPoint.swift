@@ -55,7 +55,7 @@ package struct EntryGuards: Equatable, Sendable {
 
     /// What keeps a stranger out.
     package enum Barrier: String, CaseIterable, Sendable {
-        case token, login
+        case token, login, jwt
         case forwardAuth = "forward-auth"
         case allowList = "allow-list"
         case clientCertificate = "client-certificate"
@@ -66,6 +66,12 @@ package struct EntryGuards: Equatable, Sendable {
     /// Whether a user's login counts as that token.
     package var acceptsUsers = false
     package var needsCertificate = false
+    /// The paths that `except_paths` frees from the token.
+    var pathsWithoutToken: [String] = []
+    /// The paths that `except_paths` frees from every barrier.
+    package internal(set) var publicPaths: [String] = []
+    /// The origins whose pages may read the responses.
+    var origins: Set<String> = []
 
     package var barriers: [Barrier] { Barrier.allCases.filter(has) }
 
@@ -73,6 +79,7 @@ package struct EntryGuards: Equatable, Sendable {
         switch barrier {
         case .token: needsToken
         case .login: entries.contains(where: \.rule.hasLogin)
+        case .jwt: entries.contains(where: \.rule.hasJWT)
         case .forwardAuth: entries.contains(where: \.rule.hasForwardAuth)
         case .allowList: entries.contains { Self.restricts($0.rule.access.allow) }
         case .clientCertificate: needsCertificate
@@ -92,25 +99,22 @@ package struct EntryGuards: Equatable, Sendable {
         if former.needsToken, !needsToken { return false }
         if former.needsToken, !former.acceptsUsers, acceptsUsers { return false }
         if former.needsCertificate, !needsCertificate { return false }
-        return former.singleGuards.allSatisfy { single in
+        if former.needsToken, !Self.cover(former.pathsWithoutToken, pathsWithoutToken) { return false }
+        guard origins.isSubset(of: former.origins) else { return false }
+        return former.entries.flatMap(\.rule.singleGuards).filter { !$0.requiresToken }.allSatisfy { single in
             entries.contains { LostGuards.keeps($0.rule, single) }
         }
     }
 
-    /// A guard may move from one rule to another.
-    private var singleGuards: [EndpointRule] {
-        entries.flatMap { entry -> [EndpointRule] in
-            var singles = [EndpointRule](repeating: EndpointRule(), count: 4)
-            singles[0].login = entry.rule.login
-            singles[1].forwardAuth = entry.rule.forwardAuth
-            singles[2].access.deny = entry.rule.access.deny
-            if !Self.namesEverybody(entry.rule.access.allow) { singles[3].access.allow = entry.rule.access.allow }
-            return singles.filter(\.isGuard)
-        }
+    /// Whether anyone gets in somewhere, where the former ones kept strangers out.
+    func open(after former: EntryGuards) -> Bool {
+        !former.barriers.isEmpty && (barriers.isEmpty || !Self.cover(former.publicPaths, publicPaths))
     }
 
+    private static func cover(_ outer: [String], _ inner: [String]) -> Bool { inner.allSatisfy { EndpointRule.paths(outer, cover: $0) } }
+
     var admitNoAddress: Bool {
-        let lists = entries.map(\.rule.access)
+        let lists = entries.filter(\.rule.exceptPaths.isEmpty).map(\.rule.access)
         if lists.contains(where: { $0.allow == EndpointRule.closed.access.allow || Self.namesEverybody($0.deny) }) { return true }
         // A report asks this for each entry point of each endpoint, so it can't compare long lists.
         let blocksMax = 16
@@ -142,6 +146,7 @@ package struct EntryPoint: Equatable, Sendable {
         case notPassedThrough = "this port passes no TLS through to the tenant"
         case noAddress = "the access lists admit nobody"
         case noKey = "a token is needed, but proxy.auth has no key to check it"
+        case noIssuer = "the rule's issuer is not in proxy.issuers"
         case noProvider = "the login's provider is not in login.providers"
         case twoProviders = "the endpoint's rules name two providers"
         case claimedHost = "the operator's login or forward auth needs a route for this host"

@@ -30,9 +30,12 @@ package struct Exposure {
     private let proxy: ServerConfig.Proxy
     private let owners: OwnerMap
     private let providers: [String]
+    private let issuers: [String]
     private let demands: RuleDemands
 
-    package init(_ endpoint: EndpointFacts, proxy: ServerConfig.Proxy, owners: OwnerMap, providers: [String]) {
+    /// `providers` and `issuers`: their IDs.
+    package init(_ endpoint: EndpointFacts, proxy: ServerConfig.Proxy, owners: OwnerMap, providers: [String], issuers: [String] = []) {
+        self.issuers = issuers
         self.endpoint = endpoint
         self.proxy = proxy
         self.owners = owners
@@ -49,8 +52,9 @@ package struct Exposure {
 
     /// For an address that is known to lead to the endpoint.
     package func entry(at address: EndpointAddress) -> EntryPoint {
-        let guards = self.guards(at: address)
         let isStream = address.isRaw || address.kind == .connect
+        var guards = self.guards(at: address, of: endpoint.rules, demands)
+        if !isStream { addExceptions(to: &guards, at: address) }
         let ofProtocol = isStream ? closure(ofStreamAt: address) : closure(ofRequestAt: address)
         return EntryPoint(address: address, guards: guards, closure: closureOfOwner ?? ofProtocol ?? closure(by: guards))
     }
@@ -62,20 +66,39 @@ package struct Exposure {
 
     // MARK: Guards
 
-    private func guards(at address: EndpointAddress) -> EntryGuards {
+    private func guards(at address: EndpointAddress, of rules: [any ListedRule], _ demands: RuleDemands) -> EntryGuards {
         let port = extraPort(of: address)
         let tenant = endpoint.tenant
         var guards = EntryGuards()
         guards.add(.init(port?.entrance ?? proxy.entrance))
         if let tenant { guards.add(tenant.lists, of: tenant.name) }
-        for rule in endpoint.rules where rule.config.isGuard {
-            guards.entries.append(.init(rule: rule.config.onlyGuard, source: rule.source, tenant: rule.isOperators ? nil : tenant?.name))
+        for rule in rules where rule.config.isGuard {
+            var config = rule.config.onlyGuard
+            // A stream has no path.
+            if address.isRaw || address.kind == .connect { config.exceptPaths = [] }
+            guards.entries.append(.init(rule: config, source: rule.source, tenant: rule.isOperators ? nil : tenant?.name))
         }
         let tls = address.isRaw ? port?.tls : proxy.tls
         guards.needsCertificate = tls?.clientAuthorities.isEmpty == false
-        guards.needsToken = !address.isRaw && needsToken(isStream: address.kind == .connect)
+        guards.needsToken = !address.isRaw && needsToken(isStream: address.kind == .connect, demands)
         guards.acceptsUsers = guards.needsToken && acceptsUsers(at: address)
         return guards
+    }
+
+    /// Adds what `except_paths` and `cors_origins` allow.
+    private func addExceptions(to guards: inout EntryGuards, at address: EndpointAddress) {
+        guards.origins = Set(endpoint.rules.filter { $0.isForOwner }.flatMap { $0.config.corsOrigins })
+        for path in Set(endpoint.rules.flatMap { $0.config.exceptPaths }).sorted() {
+            let rules = endpoint.rules.map { rule -> any ListedRule in
+                guard rule.config.excepts(pathPattern: path) else { return rule }
+                var config = rule.config.withoutGuards
+                config.login = EndpointRule.Login()
+                return PlainRule(config, isOperators: rule.isOperators, isHidden: rule.isHidden, aim: rule.isForOwner ? .owner : .noTenant)
+            }
+            let left = self.guards(at: address, of: rules, RuleDemands(rules))
+            if guards.needsToken, !left.needsToken { guards.pathsWithoutToken.append(path) }
+            if left.barriers.isEmpty { guards.publicPaths.append(path) }
+        }
     }
 
     /// A login works only at the endpoint's own hosts.
@@ -84,7 +107,7 @@ package struct Exposure {
         return address.kind != .claim || demands.trusts(claimedHost: address.host, of: endpoint.name, owners)
     }
 
-    private func needsToken(isStream: Bool) -> Bool {
+    private func needsToken(isStream: Bool, _ demands: RuleDemands) -> Bool {
         if demands.requiresToken { return true }
         if endpoint.tenant?.isPublic == true, !isStream { return false }
         if demands.waivesToken, !hasClosedKeys { return false }
@@ -135,9 +158,13 @@ package struct Exposure {
     private func closure(ofRequestAt address: EndpointAddress) -> EntryPoint.Closure? {
         let refusesOtherKinds = proxy.visitors.refusesOtherKinds || endpoint.tenant?.opensOnlyHTTP(at: proxy) == true
         if refusesOtherKinds, endpoint.kind ?? .http != .http { return .notHTTP }
-        let logins = endpoint.rules.filter { $0.config.hasLogin }.map { $0.config.login }
-        let hasForwardAuth = endpoint.rules.contains { $0.config.hasForwardAuth }
-        if Set(logins.map(\.provider)).count > 1 { return .twoProviders }
+        let everywhere = endpoint.rules.map { $0.config }.filter(\.exceptPaths.isEmpty)
+        if everywhere.contains(where: { $0.hasJWT && !$0.hasLogin && !issuers.contains($0.jwt.issuer) }) { return .noIssuer }
+        // A token of `jwt` skips its rule's login.
+        let providersNamed = endpoint.rules.filter { $0.config.hasLogin && !$0.config.hasJWT }.map { $0.config.login.provider }
+        if Set(providersNamed).count > 1 { return .twoProviders }
+        let logins = everywhere.filter { $0.hasLogin && !$0.hasJWT }.map(\.login)
+        let hasForwardAuth = everywhere.contains(where: \.hasForwardAuth)
         // Public paths stay open where nobody can log in.
         guard hasForwardAuth || logins.contains(where: \.publicPaths.isEmpty) else { return nil }
         if logins.contains(where: { !providers.contains($0.provider) }) { return .noProvider }
@@ -147,6 +174,6 @@ package struct Exposure {
 
     private func closure(by guards: EntryGuards) -> EntryPoint.Closure? {
         if guards.admitNoAddress { return .noAddress }
-        return guards.needsToken && (!hasKeys || hasClosedKeys) ? .noKey : nil
+        return guards.needsToken && guards.pathsWithoutToken.isEmpty && (!hasKeys || hasClosedKeys) ? .noKey : nil
     }
 }

@@ -36,34 +36,35 @@ package struct HostPatterns {
 
     /// One line for each such rule in the operator's list and the tenants' lists.
     package static func all(in config: ServerConfig) -> [String] {
-        let ofTenants = config.upstream.tenants.flatMap { mistakes(config, tenant: $0, key: "upstream.tenants.\($0.id).endpoints") }
-        return mistakes(config, tenant: nil, key: "endpoints") + ofTenants
+        let ofTenants = config.upstream.tenants.flatMap { mistakes(config, tenant: $0, prefix: "upstream.tenants.\($0.id).") }
+        return mistakes(config, tenant: nil, prefix: "") + ofTenants
     }
 
     /// Throws if a tenant's list, or else the operator's, has such a rule that `former` lacks.
-    package static func check(_ config: ServerConfig, tenant: TenantConfig?, after former: [EndpointRule], key: String) throws(ConfigError)
+    package static func check(_ config: ServerConfig, tenant: TenantConfig?, after former: [EndpointRule], prefix: String = "")
+        throws(ConfigError)
     {
-        if let first = mistakes(config, tenant: tenant, key: key, except: Set(former.map(\.match))).first { throw ConfigError(first) }
+        if let first = mistakes(config, tenant: tenant, prefix: prefix, except: Set(former.map(\.match))).first { throw ConfigError(first) }
     }
 
     /// The same for the lists of a server's settings. Tenants' files and stored tenants are checked when they change.
     package static func check(_ config: ServerConfig, after former: ServerConfig) throws(ConfigError) {
-        try check(config, tenant: nil, after: former.rules.endpoints, key: "endpoints")
+        try check(config, tenant: nil, after: former.rules.endpoints)
         for (index, tenant) in config.upstream.tenants.enumerated() where tenant.source == .file && !tenant.isFromFile {
             let before = former.upstream.tenants.first { $0.id == tenant.id }
-            try check(config, tenant: tenant, after: before?.endpoints ?? [], key: "upstream.tenants.\(index).endpoints")
+            try check(config, tenant: tenant, after: before?.endpoints ?? [], prefix: "upstream.tenants.\(index).")
         }
     }
 
-    /// `key`: what messages call the list.
-    private static func mistakes(_ config: ServerConfig, tenant: TenantConfig?, key: String, except known: Set<String> = []) -> [String] {
-        let dotted = (tenant?.endpoints ?? config.rules.endpoints).enumerated().filter {
-            $1.match.contains(".") && !known.contains($1.match)
-        }
+    /// `prefix`: what stands before the list's key in messages.
+    private static func mistakes(_ config: ServerConfig, tenant: TenantConfig?, prefix: String, except known: Set<String> = []) -> [String]
+    {
+        let rules = tenant?.endpoints ?? config.rules.endpoints
+        let dotted = rules.enumerated().filter { $1.match.contains(".") && !known.contains($1.match) }
         guard !dotted.isEmpty else { return [] }
         let hosts = HostPatterns(config, tenant: tenant)
         return dotted.compactMap { index, rule in
-            hosts.endpoint(meantBy: rule.match).map { "\(key).\(index): \(advice(for: rule.match, endpoint: $0))" }
+            hosts.endpoint(meantBy: rule.match).map { "\(prefix)\(rules.key).\(index): \(advice(for: rule.match, endpoint: $0))" }
         }
     }
 

@@ -23,7 +23,7 @@ public struct TenantConfig: Equatable, Sendable {
     /// Where clients reach its endpoints; "*" stands for the endpoint. Empty: unknown.
     public var publicURL = ""
     public var routes: [HostRoute] = []
-    /// Who may visit its endpoints.
+    /// Its `rules`, or its `endpoints` (`RuleKey`).
     public var endpoints: [EndpointRule] = []
     public var limits = Limits()
     /// The hosts and ports that its agents may claim.
@@ -136,6 +136,10 @@ public struct TenantConfig: Equatable, Sendable {
     /// Tenants of a server.
     public static let countMax = 4_096
 
+    private static let ruleSettings: [Setting<TenantConfig>] = RuleKey.settings(
+        \TenantConfig.endpoints, rules: "Like rules, for the tenant's own endpoints. The operator's rules apply as well.",
+        endpoints: "The older form of the tenant's rules, in which the first entry that matches applies.")
+
     static let settings: [Setting<TenantConfig>] =
         [
             Setting(
@@ -154,8 +158,8 @@ public struct TenantConfig: Equatable, Sendable {
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
                 "Like proxy.public_url, for the tenant's endpoints: https://*.acme.example.com."),
             Setting("routes", items: \.routes, "Like proxy.routes, for the tenant's own endpoints. No other owner may have the same host."),
-            EndpointRule.setting(\.endpoints, "Like endpoints, for the tenant's own endpoints. The operator's rules apply as well."),
         ]
+        + ruleSettings
         + Setting.group("limits", \.limits, Limits.settings)
         + Setting.group("claims", \.claims, TenantClaims.settings)
         + Setting.group("auth", \.auth, AuthConfig.settings(hasEndpoints: true, hasTunnels: true))

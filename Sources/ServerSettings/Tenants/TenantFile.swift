@@ -77,6 +77,10 @@ public enum TenantFile {
         var decoder = ConfigDecoder(schema: schema, fileName: fileName, home: home)
         try decoder.decode(root, into: &tenant)
         if let first = decoder.tolerated.first { throw ConfigError(first.message) }
+        guard case .map(let entries) = root.content, entries.contains(where: { $0.key == RuleKey.endpoints }) else { return tenant }
+        if let place = entries.first(where: { $0.key == RuleKey.rules })?.position {
+            throw ConfigError("\(fileName):\(place.line):\(place.column): \(RuleKey.rules): \(RuleKey.conflict)")
+        }
         return tenant
     }
 

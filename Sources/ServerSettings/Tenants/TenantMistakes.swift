@@ -30,7 +30,7 @@ extension ServerConfig {
                 "has no key and neither has proxy.auth, so anyone could use the endpoints of \"\(tenant.id)\"; set a key, or public: true to allow that"
             )
         }
-        if let problem = RulesConfig.problem(tenant.endpoints, of: tenant, self) { add("endpoints", problem) }
+        if let problem = RulesConfig.problem(tenant.endpoints, of: tenant, self) { add(tenant.endpoints.key, problem) }
         guard tenant.limits.hasZero else { return found }
         for (key, limit) in tenant.limits.named where limit.value == 0 {
             add(

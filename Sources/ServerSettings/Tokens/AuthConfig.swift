@@ -21,6 +21,8 @@ public struct AuthConfig: Equatable, Sendable {
     public var issuer = ""
     /// A token without endpoints is for none.
     public var requiresEndpoints = false
+    /// Whether a start has set that, because the settings must state it and don't (`DomainDefaults`).
+    var assumesRequiredEndpoints = false
     /// Tunnels go on when the time of their token is over.
     public var disablesDisconnectOnExpiry = false
     /// CORS preflights need no token: browsers never send one with them.
@@ -61,6 +63,11 @@ public struct AuthConfig: Equatable, Sendable {
         !hmacSecretKey.isEmpty || !hmacSecretKeyFile.isEmpty || !rsaPublicKey.isEmpty || !rsaPublicKeyFile.isEmpty
             || !ecdsaPublicKey.isEmpty
             || !ecdsaPublicKeyFile.isEmpty || !jwks.endpoint.isEmpty
+    }
+
+    /// Whether somebody else may sign its tokens, and for other purposes too.
+    var trustsIssuer: Bool {
+        ![rsaPublicKey, rsaPublicKeyFile, ecdsaPublicKey, ecdsaPublicKeyFile, jwks.endpoint, issuer].allSatisfy(\.isEmpty)
     }
 
     /// Marks the secret of a port that a mistake in the configuration has closed.

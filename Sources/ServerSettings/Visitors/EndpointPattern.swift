@@ -1,4 +1,4 @@
-// The `match` of a rule: an endpoint's name in which "*" stands for any text, with or without a tenant (docs/visitors.md).
+// The `match` of a rule: an endpoint's name in which "*" stands for any text, with or without a tenant (docs/rules.md).
 
 import PikoText
 
@@ -46,6 +46,11 @@ public struct EndpointPattern: Sendable {
     func matches(_ whole: Name) -> Bool {
         if let tenant, whole.tenant.map(tenant.matches) != true { return false }
         return name.matches(whole.own)
+    }
+
+    /// Like `matches`, but the tenant's name must have the exact case. Otherwise "Acme" would get the exception of "acme".
+    func excepts(_ whole: String) -> Bool {
+        matches(whole) && aim(atTenant: OwnerName.tenantName(ofEndpoint: whole) ?? "", hasDomain: false) == .owner
     }
 
     public func mayOverlap(_ other: EndpointPattern) -> Bool {

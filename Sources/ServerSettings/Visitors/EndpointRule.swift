@@ -1,4 +1,4 @@
-// One entry of `endpoints`: who may visit the endpoints that it matches, and how their requests are changed (docs/visitors.md).
+// One rule: who may visit the endpoints that it matches, and how their requests are changed (docs/rules.md).
 
 public import PikoConfig
 import PikoText
@@ -20,6 +20,15 @@ public struct EndpointRule: SettingItem {
         public var copiedHeaders: [String] = []
     }
 
+    /// Visitors must bring an access token of an issuer.
+    public struct JWT: Equatable, Sendable {
+        /// An ID in `proxy.issuers`.
+        public var issuer = ""
+        public var audience = ""
+        /// Patterns in which "*" stands for any text.
+        public var subjects: [String] = []
+    }
+
     /// Changes to the headers of a message.
     public struct Headers: Equatable, Sendable {
         /// Each is "Name: value".
@@ -34,10 +43,17 @@ public struct EndpointRule: SettingItem {
 
     /// An endpoint's name, in which "*" stands for any text.
     public var match = ""
+    /// Patterns of the endpoints that it leaves out.
+    public var except: [String] = []
+    /// The paths on which its guards don't apply.
+    public var exceptPaths: [String] = []
+    /// Whether it is an entry of `rules`. Only its text has this mark; no file writes it.
+    public var addsUp = false
     public var login = Login()
+    public var jwt = JWT()
     public var forwardAuth = ForwardAuth()
     public var access = TenantConfig.AccessLists()
-    /// "required", "or_user", or empty.
+    /// "required", "or_user", "waived", or empty.
     var token = ""
     /// Zero stands for "not set" in these three.
     public var bodyBytesMax = 0
@@ -47,15 +63,27 @@ public struct EndpointRule: SettingItem {
     private var affinityText = ""
     public var requestHeaders = Headers()
     public var responseHeaders = Headers()
+    /// The request header that names the holder of the checked token.
+    public var subjectHeader = ""
+    /// "N/m", or empty.
+    public private(set) var visitorRateText = ""
+    public var corsOrigins: [String] = []
 
     public var hasLogin: Bool { login != Login() }
     public var hasForwardAuth: Bool { forwardAuth != ForwardAuth() }
-    public var requiresToken: Bool { !token.isEmpty }
+    public var hasJWT: Bool { jwt != JWT() }
+    /// Whether it has a guard that can take the place of a token.
+    public var identifiesVisitors: Bool { hasLogin || hasJWT || hasForwardAuth }
+    public var requiresToken: Bool { token == Self.required || acceptsUsers }
+    /// Whether its guard replaces the port's or the tenant's token. In `endpoints`, every login and forward auth does.
+    public var waivesToken: Bool { addsUp ? token == Self.waived : identifiesVisitors && !requiresToken }
+    /// Requests a minute for each visitor; zero if it is not set.
+    public var visitorRateMax: Int { Self.visitorRate(visitorRateText) ?? 0 }
     /// Whether a user's login counts as that token.
     public var acceptsUsers: Bool { token == Self.orUser }
-    public var hasLimit: Bool { bodyBytesMax > 0 || requestRateMax > 0 }
-    /// Whether it can refuse a request.
-    public var restricts: Bool { isGuard || hasLimit }
+    public var hasLimit: Bool { bodyBytesMax > 0 || requestRateMax > 0 || visitorRateMax > 0 }
+    /// Whether it can refuse a request, or has another key that all nodes must agree on.
+    public var restricts: Bool { isGuard || hasLimit || !subjectHeader.isEmpty || !corsOrigins.isEmpty }
     public var affinity: AffinityChoice? { AffinityChoice(rawValue: affinityText) }
     /// Whether it decides who may visit.
     public var isGuard: Bool { guardLevel != .none }
@@ -64,25 +92,62 @@ public struct EndpointRule: SettingItem {
     enum GuardLevel: Comparable { case none, bansSome, admitsSome }
 
     var guardLevel: GuardLevel {
-        if hasLogin || hasForwardAuth || requiresToken || !access.allow.isEmpty { return .admitsSome }
+        if identifiesVisitors || requiresToken || !access.allow.isEmpty { return .admitsSome }
         return access.deny.isEmpty ? .none : .bansSome
     }
 
     /// Whether it sets headers, whose values may be secrets.
     public var givesValues: Bool { !requestHeaders.set.isEmpty || !responseHeaders.set.isEmpty }
 
+    /// Whether it has a key that tells a service about its callers, or lets pages call it.
+    var servesCallers: Bool { hasJWT || !subjectHeader.isEmpty || !corsOrigins.isEmpty }
+
     /// The rule without its limits and header changes.
     public var onlyGuard: EndpointRule {
         var rule = EndpointRule()
         (rule.match, rule.login, rule.forwardAuth, rule.access, rule.token) = (match, login, forwardAuth, access, token)
+        rule.jwt = jwt
+        rule.except = except
+        rule.exceptPaths = exceptPaths
+        rule.addsUp = addsUp
         return rule
     }
 
-    /// The rule with only the keys that can refuse a request.
+    /// The rule as it applies on one of its `exceptPaths`. Its login stays, with every path public, so that it still names its visitors.
+    public var withoutGuards: EndpointRule {
+        var rule = self
+        if hasLogin { rule.login.publicPaths = ["/*"] }
+        if requiresToken { rule.token = "" }
+        rule.jwt = JWT()
+        rule.forwardAuth = ForwardAuth()
+        rule.access = .init()
+        return rule
+    }
+
+    /// Whether `exceptPaths` has every path of the pattern.
+    func excepts(pathPattern pattern: String) -> Bool { Self.paths(exceptPaths, cover: pattern) }
+
+    static func paths(_ patterns: [String], cover pattern: String) -> Bool {
+        patterns.contains { $0 == pattern || Wildcard.prefix(of: $0).map(pattern.hasPrefix) == true }
+    }
+
+    /// The first of its keys that an entry of `endpoints` can't have.
+    public var keyOnlyOfRules: String? {
+        let keys: KeyValuePairs = [
+            "except": !except.isEmpty, "except_paths": !exceptPaths.isEmpty, "jwt": hasJWT, "token: waived": token == Self.waived,
+            "subject_header": !subjectHeader.isEmpty, "max_visitor_rate": !visitorRateText.isEmpty, "cors_origins": !corsOrigins.isEmpty,
+        ]
+        return keys.first(where: \.value)?.key
+    }
+
+    /// The rule with only the keys that `restricts` counts.
     var onlyRestrictions: EndpointRule {
         var rule = onlyGuard
         rule.bodyBytesMax = bodyBytesMax
         rule.requestRateMax = requestRateMax
+        rule.visitorRateText = visitorRateText
+        rule.subjectHeader = subjectHeader
+        rule.corsOrigins = corsOrigins
         return rule
     }
 
@@ -100,18 +165,26 @@ public struct EndpointRule: SettingItem {
     /// The values of `token`.
     public static let required = "required"
     public static let orUser = "or_user"
-    /// The most entries of one list.
+    public static let waived = "waived"
+    /// The most entries of one list, and the most exceptions, subjects or origins of one rule.
     static let countMax = 256
+    private static let exceptPathsMax = 64
+    /// A release without `rules` can't read this pair, so it never takes such a list for `endpoints`.
+    package static let mark = "adds_up=true"
 
     public init() {}
 
     /// Reads KEY=VALUE&KEY=VALUE. A list repeats its key, and values are percent-encoded.
     public init(settingText text: String) throws(SettingError) {
         for pair in text.utf8.split(separator: UInt8(ascii: "&")) {
+            if pair.elementsEqual(Self.mark.utf8) {
+                addsUp = true
+                continue
+            }
             let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1).map { String(decoding: $0, as: UTF8.self) }
             guard parts.count == 2, let setting = Self.schema.settings.first(where: { $0.path == parts[0] }),
                 let value = PercentText.decode(parts[1])
-            else { throw SettingError("is not a rule; write a map with match and other keys, as in docs/visitors.md") }
+            else { throw SettingError("is not a rule; write a map with match and other keys, as in docs/rules.md") }
             do throws(SettingError) {
                 try setting.assign(&self, value)
             } catch {
@@ -129,20 +202,18 @@ public struct EndpointRule: SettingItem {
     }
 
     public var settingText: String {
-        chosenSettings.flatMap { setting in setting.texts(self).map { "\(setting.path)=\(PercentText.encode($0, keeping: "/*@:"))" } }
-            .joined(separator: "&")
-    }
-
-    /// The other keys may hold a header's value, even with a mistake in their names.
-    @Sendable private static func shown(_ text: String) -> String {
-        text.split(separator: "&").first { $0.hasPrefix("match=") }.map { "the rule with \($0.prefix(255))" } ?? "the value"
+        let pairs = chosenSettings.flatMap { setting in
+            setting.texts(self).map { "\(setting.path)=\(PercentText.encode($0, keeping: "/*@:"))" }
+        }
+        return (pairs + (addsUp ? [Self.mark] : [])).joined(separator: "&")
     }
 
     private var chosenSettings: [Setting<EndpointRule>] { Self.schema.settings.filter { $0.texts(self) != $0.texts(EndpointRule()) } }
 
     package var problem: String? {
         if match.isEmpty { return "match is missing" }
-        if chosenSettings.count == 1 { return "\"\(match)\" has no rule; add one, or write access: {allow: [0.0.0.0/0, \"::/0\"]}" }
+        if chosenSettings.count == (except.isEmpty ? 1 : 2) { return "\"\(match)\" has no rule; add a guard, a limit or another key" }
+        if let problem = problemOfExceptions ?? problemOfTokens { return problem }
         if hasLogin, login.provider.isEmpty { return "login.provider is missing" }
         if hasLogin, login.people.isEmpty, login.groups.isEmpty { return "login names nobody; add emails, email_domains or groups" }
         if hasForwardAuth, forwardAuth.endpointID.isEmpty { return "forward_auth.endpoint_id is missing" }
@@ -150,9 +221,52 @@ public struct EndpointRule: SettingItem {
         return max(access.allow.count, access.deny.count) > 1_024 ? "access has more than 1,024 blocks in a list" : nil
     }
 
+    private var problemOfExceptions: String? {
+        if !exceptPaths.isEmpty, !isGuard { return "except_paths lifts only this rule's own guards, and it has none" }
+        if exceptPaths.count > Self.exceptPathsMax { return "except_paths has more than \(Self.exceptPathsMax) paths; merge some with /*" }
+        let lists: KeyValuePairs = ["except": except, "jwt.subjects": jwt.subjects, "cors_origins": corsOrigins]
+        return lists.first { $0.value.count > Self.countMax }.map { "\($0.key) has more than \(Self.countMax) items; merge some with *" }
+    }
+
+    private var problemOfTokens: String? {
+        if token == Self.waived, !identifiesVisitors { return "token: waived needs login, jwt or forward_auth in the same rule" }
+        let supplied = requestHeaders.setNames + forwardAuth.copiedHeaders
+        if supplied.contains(where: { $0.lowercased() == subjectHeader.lowercased() }) {
+            return "subject_header names a header that the rule also sets or copies; choose another name"
+        }
+        guard hasJWT else { return nil }
+        if jwt.issuer.isEmpty { return "jwt.issuer is missing" }
+        if jwt.audience.isEmpty { return "jwt.audience is missing" }
+        return jwt.subjects.isEmpty ? "jwt.subjects is missing; write [\"*\"] if every holder of such a token may call" : nil
+    }
+
+    private static func visitorRate(_ text: String) -> Int? {
+        guard text.hasSuffix("/m"), let count = Int(text.dropLast(2)), "\(count)/m" == text else { return nil }
+        return (1...1_000_000).contains(count) ? count : nil
+    }
+
+    private static let tokenWords = [required, orUser, waived]
+
+    /// The keys for an API's callers.
+    private static let callerSettings: [Setting<EndpointRule>] = [
+        Setting("jwt.issuer", \.jwt.issuer, check: TokenIssuer.checkID, ""),
+        Setting("jwt.audience", \.jwt.audience, check: VisitorRule.line, ""),
+        Setting("jwt.subjects", list: \.jwt.subjects, placeholder: "PATTERN", check: VisitorRule.line, ""),
+        Setting("subject_header", \.subjectHeader, placeholder: "NAME", check: VisitorRule.headerName, ""),
+        Setting(
+            "max_visitor_rate", \.visitorRateText, placeholder: "RATE",
+            check: { visitorRate($0) == nil ? "is not 1 to 1000000 requests a minute (for example 600/m)" : nil }, ""),
+        Setting(
+            "cors_origins", list: \.corsOrigins, placeholder: "ORIGIN",
+            check: { OriginPattern($0) == nil ? "is not an origin; write https://app.example.com, without a path; * is one label" : nil },
+            ""),
+    ]
+
     package static let schema = Schema<EndpointRule>(
         [
             Setting("match", \.match, isRequired: true, check: VisitorRule.pattern, ""),
+            Setting("except", list: \.except, placeholder: "PATTERN", check: VisitorRule.pattern, ""),
+            Setting("except_paths", list: \.exceptPaths, placeholder: "PATH", check: VisitorRule.publicPath, ""),
             Setting("login.provider", \.login.provider, check: VisitorRule.providerID, ""),
             Setting("login.emails", list: \.login.people.emails, placeholder: "EMAIL", check: VisitorRule.email, ""),
             Setting("login.email_domains", list: \.login.people.domains, placeholder: "DOMAIN", check: TenantRule.domain, ""),
@@ -161,12 +275,13 @@ public struct EndpointRule: SettingItem {
             Setting("forward_auth.endpoint_id", \.forwardAuth.endpointID, check: VisitorRule.endpoint, ""),
             Setting("forward_auth.path", \.forwardAuth.path, check: VisitorRule.target, ""),
             Setting("forward_auth.copy_headers", list: \.forwardAuth.copiedHeaders, placeholder: "NAME", check: VisitorRule.headerName, ""),
-            Setting("token", \.token, check: { [required, orUser].contains($0) ? nil : "is not \"required\" or \"or_user\"" }, ""),
+            Setting("token", \.token, check: { tokenWords.contains($0) ? nil : "is not \"required\", \"or_user\" or \"waived\"" }, ""),
             Setting("max_body_bytes", \.bodyBytesMax, check: Rule.within(1...Int.max), ""),
             Setting("max_request_rate", \.requestRateMax, check: Rule.within(1...1_000_000), ""),
             Setting("timeout", \.timeout, check: Rule.positive, ""),
             Setting("affinity", \.affinityText, check: { AffinityChoice(rawValue: $0) == nil ? "is not off, address or cookie" : nil }, ""),
         ]
+            + callerSettings
             + Setting.group("access", \.access, TenantConfig.AccessLists.settings("clients"))
             + Setting.group("request_headers", \.requestHeaders, headerSettings)
             + Setting.group("response_headers", \.responseHeaders, headerSettings))
@@ -219,16 +334,4 @@ public struct EndpointRule: SettingItem {
         }
         return YAMLNode(.map(entries), at: start)
     }
-
-    /// The key `endpoints` of the server or of a tenant.
-    static func setting<Root>(_ property: Property<Root, [EndpointRule]>, _ help: String) -> Setting<Root> {
-        var setting = Setting<Root>("endpoints", items: property, help)
-        (setting.refusesNull, setting.showsValue) = (true, shown)
-        return setting.restriction
-    }
-}
-
-extension [EndpointRule] {
-    /// Whether an entry has the key `affinity`.
-    public var setAffinity: Bool { contains { $0.affinity != nil } }
 }

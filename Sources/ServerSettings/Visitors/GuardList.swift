@@ -3,7 +3,7 @@
 public import PikoConfig
 import PikoText
 
-/// One such list. As in a file, its first matching entry applies.
+/// One such list. Its entries apply as they would in a file.
 public struct GuardList: Equatable, Sendable {
     /// Where a rule comes from.
     public enum Source: String, CaseIterable, Sendable {
@@ -34,7 +34,7 @@ public struct GuardList: Equatable, Sendable {
     public private(set) var options: Set<Option>
     /// Set if the list is a tenant's own.
     public let tenant: String?
-    /// Entries that guard nothing stay, because a later guard then only restricts their endpoints.
+    /// Entries of `endpoints` that guard nothing stay, because a later guard then only restricts their endpoints.
     public private(set) var entries: [EndpointRule]
     /// What a rule of `piko rules` sets beside its guards and limits. It is no part of the entry, so nodes need not agree on it.
     public private(set) var preferences = RulePreferences()
@@ -46,7 +46,7 @@ public struct GuardList: Equatable, Sendable {
         self.options = options
         self.source = source
         self.tenant = tenant
-        self.entries = entries.map { source == .rule ? $0.onlyRestrictions : $0.onlyGuard }
+        self.entries = entries.map { source == .rule ? $0.onlyRestrictions : $0.onlyGuard }.filter { !$0.addsUp || $0.restricts }
         if source == .rule { preferences = RulePreferences(entries) }
     }
 
@@ -68,6 +68,7 @@ public struct GuardList: Equatable, Sendable {
         var closed = EndpointRule.closed
         let match = text.split(separator: "&").first { $0.hasPrefix("match=") }?.dropFirst("match=".count)
         closed.match = match.flatMap { PercentText.decode(String($0.prefix(1_024))) } ?? "*"
+        closed.addsUp = text.hasSuffix("&" + EndpointRule.mark)
         return closed
     }
 
@@ -88,7 +89,9 @@ public struct GuardList: Equatable, Sendable {
     }
 
     private static func line(ofEntry rule: EndpointRule) -> String {
-        guard rule.restricts else { return "except \(PercentText.encode(rule.match, keeping: "/*"))" }
+        guard rule.restricts else {
+            return (["except"] + ([rule.match] + rule.except).map { PercentText.encode($0, keeping: "/*") }).joined(separator: " ")
+        }
         let text = rule.settingText
         return "guard \(text.utf8.count <= lineBytesMax ? text : entry(text).settingText)"
     }
@@ -123,6 +126,7 @@ public struct GuardList: Equatable, Sendable {
             case "except" where !lists.isEmpty:
                 var exception = EndpointRule()
                 exception.match = PercentText.decode(words[1]) ?? ""
+                exception.except = words.dropFirst(2).filter { !$0.isEmpty }.compactMap { PercentText.decode($0) }
                 lists[lists.count - 1].entries.append(exception)
             default: break
             }

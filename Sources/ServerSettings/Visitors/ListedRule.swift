@@ -6,6 +6,8 @@ import PikoBase
 package protocol ListedRule: SendableMetatype {
     var config: EndpointRule { get }
     var pattern: EndpointPattern { get }
+    /// The patterns of `except`.
+    var exceptions: [EndpointPattern] { get }
     var source: GuardList.Source { get }
     var isOperators: Bool { get }
     /// An earlier entry hides it. Such a guard only closes: it doesn't take the place of the port's token.
@@ -17,9 +19,17 @@ package protocol ListedRule: SendableMetatype {
     init(_ config: EndpointRule, isOperators: Bool, isHidden: Bool, aim: EndpointPattern.Aim, source: GuardList.Source?)
 }
 
+extension ListedRule {
+    /// `names`: the endpoint's whole name, and that of a wildcard Ingress above it. An exception for one leaves the other's match.
+    package func applies(to names: [String]) -> Bool {
+        names.contains { name in pattern.matches(name) && !exceptions.contains { $0.excepts(name) } }
+    }
+}
+
 package final class PlainRule: ListedRule {
     package let config: EndpointRule
     package let pattern: EndpointPattern
+    package let exceptions: [EndpointPattern]
     package let source: GuardList.Source
     package let isOperators: Bool
     package let isHidden: Bool
@@ -34,6 +44,7 @@ package final class PlainRule: ListedRule {
         self.isOperators = isOperators
         self.isHidden = isHidden
         pattern = EndpointPattern(config.match)
+        exceptions = config.except.map { EndpointPattern($0) }
         isForOwner = aim == .owner
     }
 }
@@ -45,7 +56,7 @@ package struct RuleDemands {
     package let refusesUsers: Bool
     /// Whether a rule has `token: or_user`, and none has `token: required`.
     package let hasOrUserRule: Bool
-    /// Whether a login or forward auth takes the place of the port's token.
+    /// Whether a login, `jwt` or forward auth takes the place of the port's token.
     package let waivesToken: Bool
     /// Whether a rule can only be enforced on HTTP requests.
     package let needsHTTP: Bool
@@ -58,15 +69,15 @@ package struct RuleDemands {
     private let hasOperatorsForwardAuth: Bool
 
     package init(_ rules: [any ListedRule]) {
-        let identifying = rules.filter { $0.config.hasLogin || $0.config.hasForwardAuth }
+        let identifying = rules.filter { $0.config.identifiesVisitors }
         requiresToken = rules.contains { $0.config.requiresToken }
         refusesUsers = rules.contains { $0.config.requiresToken && !$0.config.acceptsUsers }
         hasOrUserRule = rules.contains(where: Self.opensToUsers) && !refusesUsers
         provider = rules.first { $0.config.hasLogin }?.config.login.provider
-        waivesToken = !requiresToken && identifying.contains { !$0.isHidden && $0.isForOwner }
+        waivesToken = !requiresToken && rules.contains { $0.config.waivesToken && !$0.isHidden && $0.isForOwner }
         needsHTTP = !identifying.isEmpty || rules.contains { Self.editsMessages($0.config) }
         needsStreamListener = rules.contains { $0.config.acceptsUsers }
-        hasRate = rules.contains { $0.config.requestRateMax > 0 }
+        hasRate = rules.contains { $0.config.requestRateMax > 0 || $0.config.visitorRateMax > 0 }
         hasOperatorsLogin = hasOrUserRule || identifying.contains { $0.isOperators && $0.config.hasLogin }
         hasOperatorsForwardAuth = identifying.contains { $0.isOperators && $0.config.hasForwardAuth }
     }
@@ -84,7 +95,7 @@ package struct RuleDemands {
 
     /// Setting a response header keeps nothing from the visitor, so it doesn't count.
     private static func editsMessages(_ rule: EndpointRule) -> Bool {
-        rule.bodyBytesMax > 0 || !rule.requestHeaders.isEmpty || !rule.responseHeaders.remove.isEmpty
+        rule.bodyBytesMax > 0 || !rule.requestHeaders.isEmpty || !rule.responseHeaders.remove.isEmpty || !rule.subjectHeader.isEmpty
     }
 
     /// One stream to an HTTP agent could carry any number of requests past a rate.

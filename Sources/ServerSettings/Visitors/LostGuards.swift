@@ -2,12 +2,14 @@
 
 import PikoBase
 import PikoConfig
+import PikoText
 
 /// Finds the endpoints that more visitors may reach after a change.
 public enum LostGuards {
     /// The patterns whose guard is removed, loosened, or gets a new exception.
     public static func patterns(from old: [EndpointRule], to new: [EndpointRule]) -> [String] {
         if old == new { return [] }
+        if new.addsUp { return Set(old.flatMap { patterns(losing: $0, in: new) } + patterns(openedBy: new, after: old)).sorted() }
         // An entry without a guard is no exception.
         let old = old.filter(\.isGuard)
         let entries = new.filter(\.isGuard).map { (rule: $0, pattern: EndpointPattern($0.match)) }
@@ -20,11 +22,40 @@ public enum LostGuards {
                 continue
             }
             for (rule, pattern) in entries[..<last] where pattern.mayOverlap(guarded) && !keeps(rule, former) {
-                let wasException = old[..<index].contains { $0.match == rule.match }
+                let wasException = former.addsUp ? former.except.contains(rule.match) : old[..<index].contains { $0.match == rule.match }
                 if !wasException { lost.insert(guarded.covers(pattern) ? rule.match : former.match) }
             }
         }
         return lost.sorted()
+    }
+
+    /// For a list that adds up. The former rule counts as if it had applied wherever it matched.
+    private static func patterns(losing former: EndpointRule, in new: [EndpointRule]) -> [String] {
+        let guarded = EndpointPattern(former.match)
+        let heirs = covering(former, in: new)
+        return former.singleGuards.flatMap { single -> [String] in
+            let exceptions = heirs.filter { keeps($0, single) }.map { heir in
+                heir.except.filter { !former.except.contains($0) && EndpointPattern($0).mayOverlap(guarded) }
+            }
+            return exceptions.min { $0.count < $1.count } ?? [former.match]
+        }
+    }
+
+    /// The rules that newly waive a token, or allow an origin.
+    private static func patterns(openedBy new: [EndpointRule], after old: [EndpointRule]) -> [String] {
+        let opening = new.filter { rule in
+            guard rule.waivesToken || !rule.corsOrigins.isEmpty else { return false }
+            let formers = covering(rule, in: old).filter { Set($0.except).isSubset(of: rule.except) }
+            if rule.waivesToken, !formers.contains(where: \.waivesToken) { return true }
+            return !Set(rule.corsOrigins).isSubset(of: formers.flatMap(\.corsOrigins))
+        }
+        return opening.map(\.match)
+    }
+
+    /// The entries that match all endpoints of the rule.
+    static func covering(_ rule: EndpointRule, in list: [EndpointRule]) -> [EndpointRule] {
+        let pattern = EndpointPattern(rule.match)
+        return list.filter { replaces(EndpointPattern($0.match), pattern) }
     }
 
     /// Whether an entry with the pattern applies to all endpoints of a former one.
@@ -32,8 +63,9 @@ public enum LostGuards {
         pattern.covers(former) && (former.namesTenant || !pattern.namesTenant)
     }
 
-    /// The entries that are looser than a later guard of their endpoints.
+    /// The entries of `endpoints` that are looser than a later guard of their endpoints.
     static func exemptions(in rules: [EndpointRule]) -> [EndpointRule] {
+        if rules.addsUp { return [] }
         let patterns = rules.map { EndpointPattern($0.match) }
         let guards = rules.indices.filter { rules[$0].isGuard }
         let exempting = rules.indices.filter { index in
@@ -43,7 +75,7 @@ public enum LostGuards {
         return exempting.map { rules[$0] }
     }
 
-    /// Like `patterns`, for the guards outside the operator's `endpoints`. Each pattern comes with its key.
+    /// Like `patterns`, for the guards outside the operator's rules. Each pattern comes with its key.
     public static func others(from old: ServerConfig, to new: ServerConfig) -> [String] {
         let (before, after) = (old.proxy, new.proxy)
         let losses: KeyValuePairs = [
@@ -84,9 +116,22 @@ public enum LostGuards {
     static func keeps(_ rule: EndpointRule, _ former: EndpointRule) -> Bool {
         if former.requiresToken, !rule.requiresToken { return false }
         if former.requiresToken, !former.acceptsUsers, rule.acceptsUsers { return false }
-        if former.hasLogin, !keeps(rule.login, former.login) { return false }
+        if former.isGuard, !rule.exceptPaths.allSatisfy(former.excepts(pathPattern:)) { return false }
+        if former.hasLogin || former.hasJWT, !keepsLoginOrJWT(rule, former) { return false }
         if former.hasForwardAuth, rule.forwardAuth != former.forwardAuth { return false }
         return keeps(rule.access, former.access)
+    }
+
+    /// In one rule, either admits a visitor.
+    private static func keepsLoginOrJWT(_ rule: EndpointRule, _ former: EndpointRule) -> Bool {
+        if rule.hasLogin, !keeps(rule.login, former.login) { return false }
+        return rule.hasJWT ? keeps(rule.jwt, former.jwt) : rule.hasLogin
+    }
+
+    private static func keeps(_ jwt: EndpointRule.JWT, _ former: EndpointRule.JWT) -> Bool {
+        guard jwt.issuer == former.issuer, jwt.audience == former.audience else { return false }
+        let admitted = former.subjects.map { Glob($0.utf8) }
+        return Set(jwt.subjects).subtracting(former.subjects).allSatisfy { subject in admitted.contains { $0.covers(Glob(subject.utf8)) } }
     }
 
     private static func keeps(_ lists: TenantConfig.AccessLists, _ former: TenantConfig.AccessLists) -> Bool {
@@ -111,5 +156,21 @@ public enum LostGuards {
             guard let block = AddressBlock(masking: text) else { return false }
             return blocks.contains { $0.contains(block) }
         }
+    }
+}
+
+extension EndpointRule {
+    /// Each of its guards as a rule of its own, because a guard may move from one rule to another.
+    var singleGuards: [EndpointRule] {
+        var empty = EndpointRule()
+        empty.exceptPaths = exceptPaths
+        var singles = [EndpointRule](repeating: empty, count: 5)
+        singles[0].login = login
+        singles[0].jwt = jwt
+        singles[1].forwardAuth = forwardAuth
+        singles[2].access.deny = access.deny
+        if !(access.allow.contains("0.0.0.0/0") && access.allow.contains("::/0")) { singles[3].access.allow = access.allow }
+        singles[4].token = token
+        return singles.filter(\.isGuard)
     }
 }

@@ -11,7 +11,7 @@ public enum OmittedGuards {
         let phrase: String
     }
 
-    /// For the server's settings, apart from `endpoints`. `isNull`: whether the file writes `null` for a key.
+    /// For the server's settings, apart from its rules. `isNull`: whether the file writes `null` for a key.
     public static func phrases(from old: ServerConfig, to new: ServerConfig, isNull: (String) -> Bool) -> [String] {
         var found = ofPorts(from: old.proxy.ports, to: new.proxy.ports)
         found += ofTenants(from: old, to: new)
@@ -25,36 +25,43 @@ public enum OmittedGuards {
     public static func phrases(from old: TenantConfig, to new: TenantConfig, isNull: (String) -> Bool) -> [String] {
         var found = ofLists(from: old.access, to: new.access, section: "access")
         found += ofLists(from: old.proxyAccess, to: new.proxyAccess, section: "proxy_access")
-        found += phrases(from: old.endpoints, to: new.endpoints).map { Omission(key: "endpoints", phrase: $0) }
+        if !isNull(RuleKey.rules) {
+            found += phrases(from: old.endpoints, to: new.endpoints).map { Omission(key: RuleKey.endpoints, phrase: $0) }
+        }
         if old.proxyAuth.isEnabled, !new.proxyAuth.isEnabled, !new.isPublic {
             found.append(Omission(key: "proxy_auth", phrase: "proxy_auth"))
         }
         return found.filter { !isNull($0.key) }.map(\.phrase)
     }
 
-    /// For a list of rules. Only the first match applies, so a new entry above a guard can leave it out too.
+    /// For a list of rules. In `endpoints` only the first match applies, so a new entry above a guard can leave it out too.
     public static func phrases(from old: [EndpointRule], to new: [EndpointRule]) -> [String] {
         if old == new { return [] }
+        if new.addsUp {
+            return old.flatMap { former in
+                keys(of: former, missingIn: LostGuards.covering(former, in: new)).map { "\($0) of \"\(former.match)\"" }
+            }
+        }
         let entries = new.filter(\.isGuard).map { (rule: $0, pattern: EndpointPattern($0.match)) }
         return old.enumerated().flatMap { index, former -> [String] in
             let guarded = EndpointPattern(former.match)
             let name = "\"\(former.match)\""
             guard let last = entries.firstIndex(where: { LostGuards.replaces($0.pattern, guarded) }) else {
-                return keys(of: former, missingIn: nil).map { "\($0) of \(name)" }
+                return keys(of: former, missingIn: []).map { "\($0) of \(name)" }
             }
-            var found = keys(of: former, missingIn: entries[last].rule).map { "\($0) of \(name)" }
+            var found = keys(of: former, missingIn: [entries[last].rule]).map { "\($0) of \(name)" }
             for (rule, pattern) in entries[..<last] where pattern.mayOverlap(guarded) && rule.guardLevel >= former.guardLevel {
-                let wasException = old[..<index].contains { $0.match == rule.match }
+                let wasException = former.addsUp ? former.except.contains(rule.match) : old[..<index].contains { $0.match == rule.match }
                 let isWrittenException = rule.access.allow.contains { $0.hasSuffix("/0") }
                 if wasException || isWrittenException { continue }
-                found += keys(of: former, missingIn: rule).map { "\($0) of \(name) in the earlier entry \"\(rule.match)\"" }
+                found += keys(of: former, missingIn: [rule]).map { "\($0) of \(name) in the earlier entry \"\(rule.match)\"" }
             }
             return found
         }
     }
 
-    private static func keys(of former: EndpointRule, missingIn rule: EndpointRule?) -> [String] {
-        let kept = rule.map(guardKeys) ?? []
+    private static func keys(of former: EndpointRule, missingIn rules: [EndpointRule]) -> [String] {
+        let kept = rules.flatMap(guardKeys)
         let missing = guardKeys(of: former).filter { !kept.contains($0) }
         return admitsEveryone(former.access) ? missing.filter { $0 != "access.allow" } : missing
     }
@@ -63,6 +70,7 @@ public enum OmittedGuards {
         let keys: KeyValuePairs = [
             "token": rule.requiresToken,
             "login": rule.hasLogin,
+            "jwt": rule.hasJWT,
             "forward_auth": rule.hasForwardAuth,
             "access.allow": !rule.access.allow.isEmpty,
             "access.deny": !rule.access.deny.isEmpty,

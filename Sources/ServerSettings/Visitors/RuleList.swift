@@ -1,9 +1,9 @@
-// Chooses the entries of one `endpoints` list that apply to an endpoint.
+// Chooses the entries of one `endpoints` list that apply to an endpoint. Stored lists rely on every detail, so this must never change.
 
 /// The operator's list, or a tenant's.
 enum RuleList<Rule: ListedRule> {
-    /// For each of the endpoint's whole names: the first entry that matches, and the guards that it hides (`RuleMistakes`).
-    /// If that entry has no guard or only bans addresses, the next stricter guard that matches applies too (`InheritedGuard`).
+    /// For each of the endpoint's whole names: the first entry that matches, and the guards that it hides.
+    /// If that entry has no guard or only bans addresses, the next stricter guard that matches applies too.
     /// An entry that is meant for another owner is no exception to the guards that are meant for this one.
     static func entries(of list: [Rule], for names: [String], hasDomain: Bool = false) -> [Rule] {
         let firsts = Set(names.map(EndpointPattern.Name.init).compactMap { name in list.firstIndex { $0.pattern.matches(name) } })

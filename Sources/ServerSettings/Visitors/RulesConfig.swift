@@ -1,7 +1,7 @@
 // The server's settings for who may visit endpoints: the login host, its keys and providers, and the operator's rules (docs/visitors.md).
 
 internal import PikoBase
-public import PikoConfig
+internal import PikoConfig
 
 /// An OpenID Connect provider.
 public struct LoginProvider: Equatable, Sendable {
@@ -73,6 +73,8 @@ public struct RulesConfig: Equatable, Sendable {
     public var keyFiles: [String] = []
     public var sessionLifetime = Duration.seconds(12 * 3_600)
     public var providers: [LoginProvider] = []
+    public var issuers: [TokenIssuer] = []
+    /// The list of `rules`, or of `endpoints` (`RuleKey`).
     public var endpoints: [EndpointRule] = []
 
     public static let sessionLifetimeMax = Duration.seconds(90 * 86_400)
@@ -90,7 +92,9 @@ public struct RulesConfig: Equatable, Sendable {
         return rest
     }
 
-    static let settings: [Setting<RulesConfig>] = [
+    static let settings = loginSettings + ruleSettings
+
+    private static let loginSettings: [Setting<RulesConfig>] = [
         Setting(
             "login.host", \.host, placeholder: "HOST", check: checkHost,
             "The host that logs visitors in (docs/visitors.md). It must reach the proxy port over HTTPS. No agent can serve it."),
@@ -102,14 +106,15 @@ public struct RulesConfig: Equatable, Sendable {
             "login.session_lifetime", \.sessionLifetime,
             check: { (.seconds(1)...sessionLifetimeMax).contains($0) ? nil : "is not between 1s and 90 days" },
             "How long a login lasts. A change of a visitor's groups at the provider takes effect at the next login."),
-        EndpointRule.setting(
-            \.endpoints,
-            """
-            Rules for endpoints (docs/visitors.md); the first entry that matches applies, and it must repeat a later guard. In a file, \
-            each has match and any of login, forward_auth, access, token, max_body_bytes, max_request_rate, timeout, request_headers and \
-            response_headers. As a flag, write match=NAME&KEY=VALUE.
-            """),
     ]
+
+    private static let ruleSettings: [Setting<RulesConfig>] = RuleKey.settings(
+        \RulesConfig.endpoints,
+        rules: """
+            Guards, limits and header changes for endpoints (docs/rules.md). Every rule that matches applies. In a file, each has match \
+            and other keys. As a flag, write match=NAME&KEY=VALUE.
+            """,
+        endpoints: "The older form of rules, in which the first entry that matches applies. Each of the two keys replaces the other.")
 
     static let list = SettingList<ServerConfig>(
         "login.providers", \.rules.providers, new: { LoginProvider() }, LoginProvider.settings,
@@ -168,7 +173,8 @@ public struct RulesConfig: Equatable, Sendable {
         for (index, provider) in rules.providers.enumerated() where rules.providers[..<index].contains(where: { $0.id == provider.id }) {
             throw ConfigError("login.providers.\(index).id: \"\(provider.id)\" is there twice")
         }
-        if let problem = problem(rules.endpoints, of: nil, config) { throw ConfigError("endpoints: \(problem)") }
+        try TokenIssuer.validate(rules.issuers)
+        if let problem = problem(rules.endpoints, of: nil, config) { throw ConfigError("\(rules.endpoints.key): \(problem)") }
     }
 
     private static let clusterKeyProblem =
@@ -181,57 +187,56 @@ public struct RulesConfig: Equatable, Sendable {
     /// A start goes on with these. Without a cluster key, the node refuses other nodes' requests for protected endpoints.
     static func mistakes(_ config: ServerConfig) -> [ToleratedError] {
         let isUnproven = !config.rules.endpoints.isEmpty && lacksClusterKey(config)
-        return (isUnproven ? [ToleratedError("endpoints", "endpoints: \(clusterKeyProblem)")] : [])
-            + lists(config).flatMap { RuleMistakes($0.rules, key: $0.key, hasDomain: !config.server.domain.isEmpty).errors }
+        let key = config.rules.endpoints.key
+        return (isUnproven ? [ToleratedError(key, "\(key): \(clusterKeyProblem)")] : [])
+            + lists(config).flatMap { RuleMistakes($0.rules, prefix: $0.prefix, config).errors }
     }
 
-    /// Rules that probably don't do what was meant.
-    static func warnings(_ config: ServerConfig) -> [ConfigWarning] {
-        config.rules.keyWarnings + lists(config).flatMap { warnings(config, tenant: $0.tenant, key: $0.key) }
+    /// Lists that are in use, but don't do what they say. The issuer of a stored tenant's rule may have been removed.
+    static func problems(_ config: ServerConfig) -> [String] {
+        let stored = config.upstream.tenants.filter { $0.source == .record && $0.endpoints.addsUp }
+        return FirstMatchList.all(in: config).flatMap(\.warnings)
+            + stored.flatMap { RuleMistakes($0.endpoints, prefix: "upstream.tenants.\($0.id).", config).errors.map(\.message) }
     }
 
     /// `readFiles` has put each file's key after the inline ones.
-    private var keyWarnings: [ConfigWarning] {
+    var keyWarnings: [ConfigWarning] {
         guard !keyFiles.isEmpty, keys.count > keyFiles.count else { return [] }
         let message = "is set beside login.key_files and comes first, so new key files revoke no session; set login.keys to []"
         return [ConfigWarning(key: "login.keys", message: message)]
     }
 
-    /// The same for one tenant's list, or for the operator's. `key`: what messages call the list.
-    public static func warnings(_ config: ServerConfig, tenant: TenantConfig?, key: String) -> [ConfigWarning] {
-        RuleMistakes(tenant?.endpoints ?? config.rules.endpoints, key: key, hasDomain: !config.server.domain.isEmpty).warnings
-    }
-
     /// What `check` says about the rules that do less for a tenant's endpoint than for others.
     public static func noteOnTenants(_ config: ServerConfig) -> String? {
         guard !config.server.domain.isEmpty else { return nil }
-        let giving = config.rules.endpoints.filter { $0.givesValues || $0.hasLogin || $0.hasForwardAuth }
+        let giving = config.rules.endpoints.filter { $0.givesValues || $0.waivesToken || $0.hasForwardAuth || $0.servesCallers }
         guard let match = giving.first(where: { !$0.match.contains("/") })?.match else { return nil }
         return """
-            endpoints: "\(match)" names no tenant, so it replaces no tenant's token and sets no request header for a tenant; \
-            if you want that, add an entry "TENANT/\(match)" above it
+            \(config.rules.endpoints.key): "\(match)" names no tenant, so it replaces no tenant's token and sets no request header for a \
+            tenant; if you want that, write a rule for "TENANT/\(match)"
             """
     }
 
     /// The operator's list and those of the tenants.
-    private static func lists(_ config: ServerConfig) -> [(key: String, rules: [EndpointRule], tenant: TenantConfig?)] {
-        [("endpoints", config.rules.endpoints, nil)]
+    private static func lists(_ config: ServerConfig) -> [(prefix: String, rules: [EndpointRule])] {
+        [("", config.rules.endpoints)]
             + config.upstream.tenants.enumerated().filter { !$1.endpoints.isEmpty }.map { index, tenant in
-                ("upstream.tenants.\(tenant.isFromFile ? tenant.id : String(index)).endpoints", tenant.endpoints, tenant)
+                ("upstream.tenants.\(tenant.isFromFile ? tenant.id : String(index)).", tenant.endpoints)
             }
     }
 
     /// At a start: a list that came out empty admits nobody, because it is unknown what it should have guarded.
     static func closeEmptyLists(_ config: inout ServerConfig) {
-        func close(_ rules: inout [EndpointRule], _ key: String, _ errors: inout [ToleratedError]) {
-            guard rules.isEmpty, let index = errors.firstIndex(where: { $0.key == key }) else { return }
+        func close(_ rules: inout [EndpointRule], _ prefix: String, _ errors: inout [ToleratedError]) {
+            let keys = [prefix + RuleKey.rules, prefix + RuleKey.endpoints]
+            guard rules.isEmpty, let index = errors.firstIndex(where: { keys.contains($0.key) }) else { return }
             rules = [.closed]
             errors[index].closesPort = true
         }
         var errors = config.tolerated
-        close(&config.rules.endpoints, "endpoints", &errors)
+        close(&config.rules.endpoints, "", &errors)
         for index in config.upstream.tenants.indices {
-            close(&config.upstream.tenants[index].endpoints, "upstream.tenants.\(index).endpoints", &errors)
+            close(&config.upstream.tenants[index].endpoints, "upstream.tenants.\(index).", &errors)
         }
         config.tolerated = errors
     }
@@ -248,7 +253,7 @@ public struct RulesConfig: Equatable, Sendable {
             if rule.acceptsUsers, config.rules.providers.isEmpty {
                 return "\"\(rule.match)\" has token: or_user, but nobody can log in; set login.providers, or write token: required"
             }
-            if tenant != nil, rule.match.contains("/") || rule.forwardAuth.endpointID.contains("/") {
+            if tenant != nil, ([rule.match, rule.forwardAuth.endpointID] + rule.except).contains(where: { $0.contains("/") }) {
                 return "\"\(rule.match)\" can only name the tenant's own endpoints; write them without a tenant"
             }
             // Workers get the tenants separately, so the operator's rule can't depend on them here.

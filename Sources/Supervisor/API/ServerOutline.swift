@@ -21,5 +21,6 @@ extension ServerOutline {
         hasTenants = !upstream.tenants.isEmpty || !upstream.tenantsFolder.isEmpty
         hasFleet = config.fleet.isEnabled
         hasLogin = !config.rules.providers.isEmpty
+        hasIssuers = config.rules.issuers.isEmpty ? nil : true
     }
 }

@@ -64,15 +64,34 @@ final class AccessMap {
 
     func affinity(of name: String) -> AffinityChoice { inForce(at: name).preferences.affinity ?? config.proxy.visitors.affinity }
 
-    /// The timeout and the limits that rules give the endpoint, in words. Nil without any.
+    /// The timeout, the limits and the origins that rules give the endpoint, in words. Nil without any.
     func limitsNote(of name: String) -> String? {
         let (listed, preferences) = inForce(at: name)
         var merged = EndpointRule()
         merged.timeout = preferences.timeout ?? .zero
         merged.bodyBytesMax = listed.map(\.config.bodyBytesMax).filter { $0 > 0 }.min() ?? 0
         merged.requestRateMax = listed.map(\.config.requestRateMax).filter { $0 > 0 }.min() ?? 0
+        let own = listed.filter(\.isForOwner).map(\.config)
+        merged.corsOrigins = Set(own.flatMap(\.corsOrigins)).sorted()
+        merged.subjectHeader = Set(own.map(\.subjectHeader)).subtracting([""]).sorted().joined(separator: " ")
+        let rates = listed.map(\.config.visitorRateMax).filter { $0 > 0 }
+        if let rate = rates.min() { try? merged.assign("\(rate)/m", to: "max_visitor_rate") }
         let values = RuleDocument(merged, from: .rule).values
         return values.isEmpty ? nil : "Its rules set \(values.joined(separator: ", "))."
+    }
+
+    /// The rules that apply to the endpoint, and those that its name is an exception to.
+    func documents(ofRulesAt name: String) -> (applied: [RuleDocument], excepted: [RuleDocument]) {
+        let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
+        let tenant = self.tenant(named: NameSearch.tenant(name))
+        func document(_ rule: PlainRule) -> RuleDocument {
+            if let list = guards.first(where: { $0.source == .rule && rule.source == .rule && $0.entries == [rule.config] }) {
+                return RuleDocument(rule.config, in: list)
+            }
+            return RuleDocument(rule.config, from: rule.source, tenant: rule.isOperators ? nil : tenant?.id)
+        }
+        let excepted = rules.excepted(for: names, tenantRules: tenant.map(ownRules) ?? [])
+        return ((inForce(at: name).rules + rules.onlyPreferring(for: names)).map(document), excepted.map(document))
     }
 
     private func inForce(at name: String) -> (rules: [PlainRule], preferences: RulePreferences) {
@@ -83,7 +102,9 @@ final class AccessMap {
     }
 
     func exposure(of endpoint: EndpointFacts) -> Exposure {
-        Exposure(endpoint, proxy: config.proxy, owners: owners, providers: config.rules.providers.map(\.id))
+        Exposure(
+            endpoint, proxy: config.proxy, owners: owners, providers: config.rules.providers.map(\.id),
+            issuers: config.rules.issuers.map(\.id))
     }
 
     private func makeRules() -> RuleSet<PlainRule> {

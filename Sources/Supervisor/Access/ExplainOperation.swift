@@ -146,6 +146,9 @@ struct ExplainOperation: OperationSource {
 
     private func add(_ entry: EntryPoint, of exposure: Exposure, to answer: inout Explanation) {
         answer.verdict = WayVerdict(entry)
+        let (applied, excepted) = reporter.current.documents(ofRulesAt: exposure.endpoint.name)
+        if !applied.isEmpty { answer.rules = applied }
+        if !excepted.isEmpty { answer.excepted = excepted }
         if let note = reporter.current.limitsNote(of: exposure.endpoint.name) { answer.notes.append(note) }
         if entry.closure == .closedTenant || entry.closure == .closedUser {
             answer.notes.append("It would get what another owner of its name had; see piko server status problems.")

@@ -4,11 +4,12 @@ import PikoConfig
 import PikoNodeState
 import PikoServerSettings
 
-/// The guards besides the rules in `endpoints`.
+/// The guards besides the rules.
 enum GuardSettings {
     /// A node that can't apply a change of these closes all endpoints.
     static let closingAllEndpoints = [
         "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
+        TokenIssuer.key,
     ]
     private static let sections = closingAllEndpoints + ["admin.auth", "proxy.refuse_http_to_tcp"]
     /// These also occur in each of `proxy.ports`, and in a tenant's settings.
@@ -31,6 +32,14 @@ enum GuardSettings {
         }
         if let before = old.rules.providers.first?.id, let after = new.rules.providers.first?.id, before != after {
             found.append("login.providers: \(after) is now the first, so it vouches for users and agents' visitors in place of \(before)")
+        }
+        for issuer in old.rules.issuers {
+            let successor = new.rules.issuers.first { $0.id == issuer.id }
+            if successor == nil {
+                found.append("\(TokenIssuer.key): \(issuer.id) is removed, so the rules that still name it answer 503")
+            } else if successor?.auth.issuer != issuer.auth.issuer || successor?.auth.mainKeys != issuer.auth.mainKeys {
+                found.append("\(TokenIssuer.key): \(issuer.id) has another issuer or key set, so its rules admit other tokens")
+            }
         }
         return found
     }

@@ -155,6 +155,21 @@ final class GuardTable: NodeFeature {
         }
     }
 
+    var rollbackObstacles: [RollbackObstacle] {
+        var config = lifecycle.setup.config
+        config.upstream.tenants += tenants.stored.blocked
+        var found: [RollbackObstacle] = []
+        if let key = PreviousRelease.cannotRead(config) ?? settings.flatMap({ PreviousRelease.cannotRead($0.bundle.values) }) {
+            let cure = key == RuleKey.rules ? "write the server's and the tenants' lists as endpoints" : "remove that key"
+            found.append(RollbackObstacle(fault: "can't read \(key)", cure: cure))
+        }
+        let others = lists.filter { $0.source == .rule || $0.source == .concurrent }.flatMap(\.entries)
+        if let rule = others.first(where: { PreviousRelease.cannotRead([$0]) != nil }), let key = PreviousRelease.cannotRead([rule]) {
+            found.append(RollbackObstacle(fault: "can't read \(key) in the rule for \(rule.match)", cure: "replace or remove that rule"))
+        }
+        return found
+    }
+
     func objection(toProgram report: JSONValue) -> String? {
         // The next program would serve until it has tried the settings itself.
         guard lists.contains(Self.closure), let failure = shared.failure else { return nil }

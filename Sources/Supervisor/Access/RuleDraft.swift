@@ -30,6 +30,7 @@ struct RuleDraft {
         }
         try checkLogin(of: added.rule)
         try chooseProvider(of: &added)
+        try checkJWT(of: added.rule)
         // Forgetting the flag must not close the tenants' endpoints.
         let wasWithoutTenant = !former.isEmpty && former.allSatisfy { $0.options.contains(.withoutTenant) }
         if request.settings.isWithoutTenant ?? wasWithoutTenant {
@@ -51,6 +52,8 @@ struct RuleDraft {
         if added.options.contains(.withoutTenant), coveredTenants {
             found.append("tenants' endpoints lose this rule, including offline ones; to cover them, give --without-tenant=false")
         }
+        let spared = added.rule.except.filter { pattern in !former.allSatisfy { $0.rule.except.contains(pattern) } }
+        if !spared.isEmpty { found.append("the rule no longer applies to \(spared.joined(separator: ", ")), including offline endpoints") }
         let named = former.first { $0.options.contains(.namesProvider) }?.rule.login.provider
         if let named, added.rule.hasLogin, !added.options.contains(.namesProvider) {
             found.append("the rule now follows each endpoint's login provider; to keep its own, give --provider \(named)")
@@ -72,6 +75,8 @@ struct RuleDraft {
             ("max_request_rate", lowest(rules.map(\.requestRateMax))),
             ("timeout", preferences.timeout?.settingText),
             ("affinity", preferences.affinity?.rawValue),
+            ("max_visitor_rate", lowest(rules.map(\.visitorRateMax)).map { "\($0)/m" }),
+            ("subject_header", rules.map(\.subjectHeader).first { !$0.isEmpty }),
         ]
     }
 
@@ -95,8 +100,50 @@ struct RuleDraft {
         if config.rules.providers.isEmpty { throw Refusal(.conflict, field: "token_or_user", Self.noLogin) }
     }
 
+    private func checkJWT(of rule: EndpointRule) throws(Refusal) {
+        guard rule.hasJWT else { return }
+        let keys: KeyValuePairs = [
+            "jwt_issuer": rule.jwt.issuer.isEmpty, "jwt_audience": rule.jwt.audience.isEmpty, "jwt_subjects": rule.jwt.subjects.isEmpty,
+        ]
+        if let missing = keys.first(where: \.value)?.key {
+            throw Refusal(field: missing, "is missing; give an issuer, an audience and subjects, where * stands for any text")
+        }
+        if let problem = RuleMistakes.problem(ofIssuerIn: rule, among: config.rules.issuers.map(\.id)) {
+            throw Refusal(field: "jwt_issuer", problem)
+        }
+    }
+
+    private func joined(_ given: [String]?, _ old: [String]) -> [String] { Set(old + (given ?? [])).sorted() }
+
+    /// An exception would weaken the guards that the rule has, so only `set` gives it one.
+    private func exceptions(_ given: [String]?, _ list: KeyPath<EndpointRule, [String]>, field: String) throws(Refusal) -> [String] {
+        guard let first = kept.first else { return joined(given, []) }
+        let common = first[keyPath: list].filter { item in kept.allSatisfy { $0[keyPath: list].contains(item) } }
+        guard Set(given ?? []).isSubset(of: common) else {
+            throw Refusal(.conflict, field: field, "this pattern has a rule already; to give it an exception, use piko rules set")
+        }
+        return common
+    }
+
+    private func callerValues() throws(Refusal) -> [(field: String, key: String, texts: [String])] {
+        let given = request.settings.callers
+        let checks = kept.filter(\.hasJWT).map(\.jwt)
+        let issuer = given.issuer ?? checks.first?.issuer
+        let audience = given.audience ?? checks.first?.audience
+        guard checks.allSatisfy({ $0.issuer == issuer && $0.audience == audience && $0.subjects == checks[0].subjects }) else {
+            throw Refusal(.conflict, field: "jwt_issuer", "this pattern's rule checks other access tokens; replace it with piko rules set")
+        }
+        return [
+            ("except", "except", try exceptions(given.except, \.except, field: "except")),
+            ("except_paths", "except_paths", try exceptions(given.exceptPaths, \.exceptPaths, field: "except_paths")),
+            ("jwt_issuer", "jwt.issuer", issuer.map { [$0] } ?? []),
+            ("jwt_audience", "jwt.audience", audience.map { [$0] } ?? []),
+            ("jwt_subjects", "jwt.subjects", joined(given.subjects, checks.flatMap(\.subjects))),
+            ("cors_origins", "cors_origins", joined(given.origins, kept.flatMap(\.corsOrigins))),
+        ]
+    }
+
     private func guards() throws(Refusal) -> EndpointRule {
-        func joined(_ given: [String]?, _ old: [String]) -> [String] { Set(old + (given ?? [])).sorted() }
         // Rules that several nodes have added at once all apply, so joining their lists would admit more than the request names.
         let addresses = kept.map(\.access.allow).reduce([], StrictestValue.intersection)
         let logins = kept.filter(\.hasLogin).map(\.login)
@@ -114,9 +161,11 @@ struct RuleDraft {
             ("allow_group", "login.groups", joined(given.groups, logins.flatMap(\.groups))),
             ("public_paths", "login.public_paths", joined(given.publicPaths, logins.flatMap(\.publicPaths))),
         ]
+        values += try callerValues()
         let chosen: [String: String?] = [
             "max_body_bytes": given.bodyBytesMax?.description, "max_request_rate": given.requestRateMax?.description,
             "timeout": given.timeout, "affinity": given.affinity?.rawValue,
+            "max_visitor_rate": given.callers.visitorRateMax, "subject_header": given.callers.subjectHeader,
         ]
         for (key, keptText) in Self.values(of: kept) {
             if let text = chosen[key, default: nil] ?? keptText { values.append((key, key, [text])) }

@@ -83,6 +83,7 @@ struct RuleOperations: OperationSource {
         let former = GuardTable.rules(in: records[key])
         let draft = RuleDraft(request: request, former: former, replaces: replaces, config: config)
         let added = try draft.rule()
+        if let key = PreviousRelease.cannotRead([added.rule]) { try records.roster.requireOwnRelease(for: key) }
         let before = baseline(of: EndpointPattern(added.rule.match))
         try check(pattern: added.rule.match, isNew: former.isEmpty)
         let changes = try self.changes(storing: added, at: key, isNew: former.isEmpty)
@@ -116,7 +117,7 @@ struct RuleOperations: OperationSource {
         let named = tenants(namedBy: pattern)
         if named.count > 1, let other = named.first(where: { $0 != NameSearch.tenant(pattern) }) {
             let reason = "patterns ignore case, so it would also cover the tenant \"\(other)\""
-            throw Refusal(.conflict, field: "match", "\(reason); add the guard to endpoints in the tenant's own settings")
+            throw Refusal(.conflict, field: "match", "\(reason); add the guard to rules in the tenant's own settings")
         }
         if isNew, let mistake = owners.patternCheck(config).mistake(in: pattern) { throw Refusal(field: "match", mistake) }
     }

@@ -25,6 +25,9 @@ extension GenerationSetup {
                 $0.field("err", error.message)
             }
         }
+        for problem in tokenKeys.problemsOfIssuers {
+            log.error(.server, "an issuer has no keys; its rules answer 503") { $0.field("err", problem) }
+        }
         for problem in tokenKeys.problemsOfTenants {
             log.error(.server, "tenant disabled until its configuration is fixed") {
                 $0.field("tenant-id", problem.tenant)
@@ -59,14 +62,13 @@ extension GenerationSetup {
     }
 
     /// Logs what is wrong with the rules of tenants whose files have changed.
-    func reportRules(of tenants: [TenantConfig], after old: GenerationSetup, _ log: Logger) {
+    func reportRules(after old: GenerationSetup, _ log: Logger) {
         for error in config.tolerated.filter({ !old.config.tolerated.contains($0) }).prefix(Self.warningsMax) {
             log.error(.server, Self.mistakeInRules) {
                 $0.field("key", error.key)
                 $0.field("err", error.message)
             }
         }
-        report(tenants.flatMap { RulesConfig.warnings(config, tenant: $0, key: "upstream.tenants.\($0.id).endpoints") }, log)
     }
 
     func report(_ warnings: [ConfigWarning], _ log: Logger) {

@@ -94,7 +94,12 @@ struct ApplyOperations: OperationSource {
         let usable = stored.sharedPart(of: given.values)
         // Someone who names one address does not mean that all nodes listen on every address.
         let part = usable.filter { !usable[$0].hasPrefix(":") || usable[$0] == given.values[$0] }
-        let values = before.values.removing(request.removed).merging(part)
+        var values = before.values.removing(request.removed).merging(part)
+        // An empty list is the default, and its key alone would prevent a rollback.
+        if values.under(TokenIssuer.key).texts.count == 1 { values = values.removing([TokenIssuer.key]) }
+        if PreviousRelease.cannotRead(before.values) == nil || PreviousRelease.cannotRead(part) != nil {
+            try parts.records.roster.requireOwnRelease(forSetting: PreviousRelease.cannotRead(values))
+        }
         if values["server.domain"].isEmpty, !before.values["server.domain"].isEmpty {
             throw ConfigError("server.domain: can't be removed, because the nodes would admit anyone")
         }
@@ -105,7 +110,7 @@ struct ApplyOperations: OperationSource {
         try SharedKeys.checkSize(bundle)
         let setup = try editor.check(bundle)
         let config = setup.config
-        try Self.refuseInheritedGuards(values, after: before.values, hasDomain: !config.server.domain.isEmpty)
+        try refuseOverlaps(values, after: before.values)
         try refuseMistakenPatterns(values, after: before.values, config)
         if tenants.unmovedKey == nil || !part.tenantKeys.isEmpty { try config.refuseUnmovedTenants() }
         try SharedTenantKey.check(config, after: editor.running)
@@ -118,6 +123,7 @@ struct ApplyOperations: OperationSource {
         plan.answer.skipped = given.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
         try stored.refusePartial(bundle, before: before, removed: request.removed, local: (request.local ?? []) + plan.answer.skipped)
         plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
+            .map { $0 == RuleKey.endpoints ? (values.rules.isEmpty ? before.values : values).rules.key : $0 }
         let dropped = DroppedEntries.phrases(from: editor.running, to: config)
         if !dropped.isEmpty { plan.answer.dropped = dropped }
         let formerLists = patch["endpoints"] == nil ? [] : records.conflictingRules + [before.values.rules]
@@ -152,11 +158,13 @@ struct ApplyOperations: OperationSource {
     }
 
     /// Judges the shared lists themselves, because this node's own file may hide them.
-    private static func refuseInheritedGuards(_ values: SettingValues, after former: SettingValues, hasDomain: Bool) throws(ConfigError) {
-        try InheritedGuard.check(values.rules, after: former.rules, key: "endpoints", hasDomain: hasDomain)
+    private func refuseOverlaps(_ values: SettingValues, after former: SettingValues) throws(ConfigError) {
+        // This node's own list may move to the shared settings as it is.
+        let isMoved = former.rules.isEmpty && values.rules == editor.running.rules.endpoints
+        if !isMoved { try FirstMatchList(values.rules).check(after: former.rules) }
         let formerLists = former.tenantRules
         for list in values.tenantRules {
-            try InheritedGuard.check(list.rules, after: formerLists.first { $0.tenant == list.tenant }?.rules ?? [], key: list.key)
+            try FirstMatchList(list.rules, prefix: list.prefix).check(after: formerLists.first { $0.tenant == list.tenant }?.rules ?? [])
         }
     }
 
@@ -167,15 +175,17 @@ struct ApplyOperations: OperationSource {
         whole.upstream.tenants += running.upstream.tenants.filter { $0.isFromFile || $0.source == .record }
         let check = owners.patternCheck(whole)
         if let found = check.mistake(in: values.rules, after: former.rules + running.rules.endpoints, of: nil) {
-            throw ConfigError("endpoints.\(found.index): \(found.text)")
+            throw ConfigError("\(values.rules.key).\(found.index): \(found.text)")
         }
+        // This node's own file may hide the list, and would then pass the check of its settings.
+        if let mistake = RuleMistakes(values.rules, config).errors.first { throw ConfigError(mistake.message) }
         let formerLists = former.tenantRules
         for list in values.tenantRules {
             guard let tenant = config.upstream.tenants.first(where: { $0.id == list.tenant }) else { continue }
             let shared = formerLists.first { $0.tenant == tenant.id }?.rules ?? []
             let own = running.upstream.tenants.first { $0.id == tenant.id }?.endpoints ?? []
             if let found = check.mistake(in: list.rules, after: shared + own, of: tenant) {
-                throw ConfigError("\(list.key).\(found.index): \(found.text)")
+                throw ConfigError("\(list.prefix)\(list.rules.key).\(found.index): \(found.text)")
             }
         }
     }

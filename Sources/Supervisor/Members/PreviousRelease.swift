@@ -2,15 +2,58 @@
 // then finds the code that has lost its reason. See CONTRIBUTING.md. Pure.
 
 internal import PikoBase
+internal import PikoConfig
 internal import PikoControl
 internal import PikoDocuments
 internal import PikoFeatureSeam
 internal import PikoGossip
+internal import PikoNodeState
+internal import PikoServerSettings
 
 /// How version 0.12.0 differs from this one.
 enum PreviousRelease {
     /// Its workers refuse a bundle of credentials with summaries or numbers of pairs.
     static func needsWholeBundles(workerVersion: String) -> Bool { ReleaseNumber(version: workerVersion) ?? .oldest < .own }
+
+    // MARK: Rules
+
+    /// A key of the rules that it can't read. It closes the endpoints of such a rule, blocks such a tenant, or doesn't start.
+    static func cannotRead(_ rules: [EndpointRule]) -> String? { rules.addsUp ? RuleKey.rules : rules.compactMap(\.keyOnlyOfRules).first }
+
+    /// The same for a server's settings, with its tenants.
+    static func cannotRead(_ config: ServerConfig) -> String? {
+        if !config.rules.issuers.isEmpty { return TokenIssuer.key }
+        return cannotRead(config.rules.endpoints) ?? (config.upstream.tenants.contains(where: \.endpoints.addsUp) ? RuleKey.rules : nil)
+    }
+
+    /// The same for shared settings, which a node's own file may hide.
+    static func cannotRead(_ values: SettingValues) -> String? {
+        values.texts[TokenIssuer.key] != nil ? TokenIssuer.key : cannotRead(values.rules + values.tenantRules.flatMap { $0.rules })
+    }
+
+    /// Its workers stay after an upgrade until their last connection ends. They close the endpoints of `rules`, as its nodes do.
+    static func settings(_ settings: [PikoControl.Setting], forWorkerOf version: String) -> [PikoControl.Setting] {
+        guard ReleaseNumber(version: version) == .previous else { return settings }
+        return settings.filter { !$0.key.hasPrefix(TokenIssuer.key) }.map { setting in
+            guard setting.key == RuleKey.rules else { return setting }
+            return PikoControl.Setting(key: RuleKey.endpoints, value: closing(GuardList.entry(setting.value)).settingText)
+        }
+    }
+
+    static func settings(of tenant: TenantConfig, forWorkerOf version: String) -> TenantConfig {
+        guard tenant.endpoints.addsUp, ReleaseNumber(version: version) == .previous else { return tenant }
+        var readable = tenant
+        readable.endpoints = tenant.endpoints.map(closing)
+        return readable
+    }
+
+    private static func closing(_ rule: EndpointRule) -> EndpointRule {
+        var closed = EndpointRule.closed
+        closed.match = rule.match
+        return closed
+    }
+
+    // MARK: Upgrades
 
     /// Its workers announce this field, and those of earlier releases don't.
     private static let newestField = ControlFeatures(field: .stoppedSession)
@@ -41,5 +84,11 @@ extension Roster {
     func requireOwnRelease(for field: String) throws(Refusal) {
         guard let node = memberOfEarlierRelease else { return }
         throw Refusal(.conflict, field: field, "node \(label(node.id)) runs a version that can't apply this; upgrade it first")
+    }
+
+    /// The same for the settings of a server. `key`: one that the previous release can't read, or nil.
+    func requireOwnRelease(forSetting key: String?) throws(ConfigError) {
+        guard let key, let node = memberOfEarlierRelease else { return }
+        throw ConfigError("\(key): node \(label(node.id)) runs a version that can't apply this; upgrade it first")
     }
 }

@@ -39,7 +39,7 @@ final class ReferenceLedger: NodeFeature {
     private static let removedMax = 1_024
     private static let problemsMax = 20
     private static let inheritanceAdvice =
-        "proxy.routes, proxy.ports or endpoints has an entry that was meant for another owner of this name; remove that entry first"
+        "proxy.routes, proxy.ports or rules has an entry that was meant for another owner of this name; remove that entry first"
     static let followedKinds: Set<RecordKind> = [.recipient, .user, .fleet, .listedRevocation, .tenant]
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, shared: SharedSettings) {

@@ -53,7 +53,7 @@ extension Record {
     private static func hasGuard(tenant json: JSONValue) -> Bool {
         let settings = TenantDocument(json["settings"] ?? .null)
         if settings.fields.keys.contains(where: GuardSettings.contains) { return true }
-        if settings.json.items("endpoints").isEmpty { return false }
+        if settings.fields[RuleKey.endpoints]?.array?.isEmpty != false { return false }
         guard let tenant = try? settings.config(name: json.text("name")) else { return true }
         return tenant.endpoints.contains(where: \.isGuard)
     }

@@ -290,9 +290,14 @@ final class Reloader {
     private func refuseMistakenRules(_ config: ServerConfig) throws(ConfigError) {
         var former = lifecycle.setup.config
         // The cluster's list is in use, even if this node's own list has hidden it so far.
-        if try config.rules.endpoints == SettingValues(appliedIn: config.stateFolder).rules { former.rules = config.rules }
+        if try config.rules.endpoints == SettingValues(appliedIn: config.stateFolder).rules {
+            former.rules.endpoints = config.rules.endpoints
+        }
         do throws(ConfigError) {
-            try InheritedGuard.check(config, after: former)
+            if PreviousRelease.cannotRead(former) == nil {
+                try parts.records.roster.requireOwnRelease(forSetting: PreviousRelease.cannotRead(config))
+            }
+            try FirstMatchList.check(config, after: former)
             try HostPatterns.check(config, after: former)
         } catch {
             throw parts.invocation.configPath.flatMap { error.placed(in: $0, environment: parts.invocation.variables) } ?? error

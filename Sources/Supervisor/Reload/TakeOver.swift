@@ -81,10 +81,7 @@ struct TakeOver {
 /// The trial of a take-over: the configuration is read, a loop made, the state understood, and a worker started.
 private final class Rehearsal: WorkerLinkOwner {
     private let setup: GenerationSetup
-    private let memory: SharedMemory
-    private let quotas: QuotaMemory
-    private let agents: AgentMemory
-    private let usage: UsageMemory
+    private let memory: NodeMemory
     private var isReady = false
     private var failure: String?
     private var hasEnded = false
@@ -151,18 +148,17 @@ private final class Rehearsal: WorkerLinkOwner {
 
     private init(_ config: ServerConfig) throws(SystemError) {
         setup = GenerationSetup(config)
-        memory = try SharedMemory(name: "piko-rehearsal", size: CounterRegion.byteCount(layout: Counters.layout, slabs: 2))
-        _ = CounterRegion(formatting: memory.region, layout: Counters.layout, slabs: 2)
-        quotas = try QuotaMemory(slabs: 2)
-        agents = try AgentMemory(slabs: 2)
-        usage = try UsageMemory()
+        let counters = try SharedMemory(name: "piko-rehearsal", size: CounterRegion.byteCount(layout: Counters.layout, slabs: 2))
+        memory = try NodeMemory(
+            counters: counters, region: CounterRegion(formatting: counters.region, layout: Counters.layout, slabs: 2),
+            quotas: QuotaMemory(slabs: 2), agents: AgentMemory(slabs: 2), usage: UsageMemory())
     }
 
     func linkGreeted(_ link: WorkerLink) {
         let message = WorkerSetup(
             index: 0, generation: 1, worker: 1, slab: 1, nodeStart: 0, directKey: Random.bytes(ControlLimits.keyBytes),
             settings: setup.settings)
-        link.send(.configure(message), lending: [memory.descriptor, quotas.descriptor, agents.descriptor, usage.descriptor])
+        link.send(.configure(message), lending: memory.descriptors)
     }
 
     func link(_ link: WorkerLink, received message: ControlMessage) {

@@ -34,11 +34,45 @@ struct TenantDocument: Equatable {
             if inner.isEmpty { fields[member.name] = member.value }
             for key in inner { fields["\(member.name).\(key.name)"] = key.value }
         }
+        // Concurrent writes of `rules` and `endpoints` must meet in one field.
+        if let rules = fields.removeValue(forKey: RuleKey.rules) { fields[RuleKey.endpoints] = Self.marking(rules) }
         return fields
+    }
+
+    private static let markName = String(EndpointRule.mark.prefix { $0 != "=" })
+
+    private static func marking(_ rules: JSONValue) -> JSONValue {
+        guard let entries = rules.array else { return rules }
+        return .array(
+            entries.map { entry in
+                entry.string.map { .string("\($0)&\(EndpointRule.mark)") } ?? entry.updating([JSONMember(markName, .bool(true))])
+            })
+    }
+
+    /// Nil unless the entries have marks.
+    private static func unmarking(_ list: JSONValue?) -> JSONValue? {
+        let suffix = "&" + EndpointRule.mark
+        let entries = (list?.array ?? []).compactMap { entry -> JSONValue? in
+            if let text = entry.string { return text.hasSuffix(suffix) ? .string(String(text.dropLast(suffix.count))) : nil }
+            return entry[markName] == nil ? nil : .object(entry.allMembers.filter { $0.name != markName })
+        }
+        return !entries.isEmpty && entries.count == list?.array?.count ? .array(entries) : nil
+    }
+
+    /// Like `patched`, but `rules` and `endpoints` replace each other.
+    static func applying(_ patch: JSONValue, to settings: JSONValue) -> JSONValue {
+        let lists = [RuleKey.rules, RuleKey.endpoints]
+        guard lists.contains(where: { patch[$0] != nil }) else { return patched(settings, patch) }
+        return patched(.object(settings.allMembers.filter { !lists.contains($0.name) }), patch)
     }
 
     init(fields: FieldRecords.Fields) {
         json = .object([])
+        var fields = fields
+        if let rules = Self.unmarking(fields[RuleKey.endpoints]) {
+            fields[RuleKey.endpoints] = nil
+            fields[RuleKey.rules] = rules
+        }
         for (path, value) in fields.sorted(by: { $0.key < $1.key }) {
             let keys = path.split(separator: ".", maxSplits: 1).map(String.init)
             json = Self.patched(json, keys.reversed().reduce(value) { .object([JSONMember($1, $0)]) })
@@ -60,6 +94,10 @@ struct TenantDocument: Equatable {
     /// `request`: the PUT or PATCH itself, where null removes the extra secrets.
     init(_ given: JSONValue, replacing old: TenantDocument?, request: JSONValue = .null, newSecret: () -> String) throws(Refusal) {
         json = Self.patched(.null, given)
+        // An empty list has no entry for a mark, and every release reads it under this key.
+        if json[RuleKey.rules] == .array([]), json[RuleKey.endpoints] == nil {
+            json = Self.applying(.object([JSONMember(RuleKey.endpoints, .array([]))]), to: json)
+        }
         for name in Self.sections {
             var section = json[name] ?? .object([])
             guard case .object = section else { throw Refusal(field: name, "must be an object") }

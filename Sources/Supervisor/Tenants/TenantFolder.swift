@@ -21,7 +21,7 @@ struct TenantFolder: @unchecked Sendable {
         var accepted: TenantConfig?
         /// What is wrong with the newest version.
         var problem: String?
-        /// The first mistake in the rules of `tenant`. Rejecting the file would leave a hidden guard open, so it applies.
+        /// The first mistake in the rules of `tenant`. Rejecting the file would leave its other guards open, so it applies.
         var mistake: ToleratedError?
         /// Without any valid version: the words in the file that could be domains.
         var words: Set<String> = []
@@ -160,7 +160,7 @@ struct TenantFolder: @unchecked Sendable {
             if let former = before.tenant { try Self.checkRules(of: tenant, after: former, in: path, environment, config) }
             entry.tenant = tenant
             entry.problem = nil
-            entry.mistake = mistake ?? RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first
+            entry.mistake = mistake ?? RuleMistakes(tenant.endpoints, prefix: "\(path): ", config).errors.first
             entry.mistake?.key = Self.key
         } catch {
             entry.problem = error.message
@@ -175,8 +175,8 @@ struct TenantFolder: @unchecked Sendable {
         of tenant: TenantConfig, after former: TenantConfig, in path: String, _ environment: [String: String]?, _ config: ServerConfig
     ) throws(ConfigError) {
         do throws(ConfigError) {
-            try InheritedGuard.check(tenant.endpoints, after: former.endpoints, key: "endpoints")
-            try HostPatterns.check(config, tenant: tenant, after: former.endpoints, key: "endpoints")
+            try FirstMatchList(tenant.endpoints).check(after: former.endpoints)
+            try HostPatterns.check(config, tenant: tenant, after: former.endpoints)
         } catch {
             throw error.placed(in: path, environment: environment) ?? ConfigError("\(path): \(error.message)")
         }

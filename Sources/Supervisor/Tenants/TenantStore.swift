@@ -335,7 +335,7 @@ final class TenantStore: NodeFeature {
 
     private func apply(_ new: GenerationSetup) {
         let changes = TenantChanges(from: lifecycle.setup.config.upstream.tenants, to: new.config.upstream.tenants)
-        new.reportRules(of: changes.changed, after: lifecycle.setup, parts.log)
+        new.reportRules(after: lifecycle.setup, parts.log)
         let told = configurator.tellWorkers(new) { _ in true }
         lifecycle.change = .adapting(
             Adaptation(parts.loop, waitingFor: told) { [unowned self] _ in

@@ -75,7 +75,8 @@ final class KeySets {
         let wanted = ports.map(\.auth.jwks)
         let ofPorts = Set(ports.filter(\.port.tenant.isEmpty).map(\.auth.jwks.endpoint))
         let tenants = ports.isEmpty ? [] : configs.flatMap(\.upstream.tenants.withKeySets)
-        let trusted = ofPorts.union(tenants.flatMap { $0.source == .file ? $0.keySetURLs : $0.trustedKeySets })
+        let ofIssuers = ports.filter { $0.port.issuer != nil }.map(\.auth.jwks.endpoint)
+        let trusted = ofPorts.union(ofIssuers).union(tenants.flatMap { $0.source == .file ? $0.keySetURLs : $0.trustedKeySets })
         for entry in entries where !wanted.contains(where: { $0.endpoint == entry.url }) { entry.fetch?.cancel() }
         entries.removeAll { entry in !wanted.contains { $0.endpoint == entry.url } }
         for set in wanted {

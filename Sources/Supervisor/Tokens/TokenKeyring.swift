@@ -119,8 +119,13 @@ final class TokenKeyring {
 
     /// Problems with the keys of tenants.
     var problemsOfTenants: [(tenant: String, text: String)] {
-        ports.compactMap { port in port.port.tenant.isEmpty ? nil : port.problem.map { (port.port.tenant, $0) } }
+        ports.compactMap { port in
+            port.port.tenant.isEmpty || port.port.issuer != nil ? nil : port.problem.map { (port.port.tenant, $0) }
+        }
     }
+
+    /// The same for the key files of `proxy.issuers`. They don't stop the server either.
+    var problemsOfIssuers: [String] { ports.compactMap { $0.problem != nil && $0.port.issuer != nil ? $0.problem : nil } }
 
     /// The messages with the keys of the wanted ports.
     func messages(_ keySets: KeySets, where isWanted: (TokenPort) -> Bool = { _ in true }) -> [ControlMessage] {
@@ -259,14 +264,16 @@ extension TokenPort {
     /// The path of its settings: "proxy.auth".
     fileprivate var path: String {
         if tenant.isEmpty { return "\(listener).auth" }
+        if let issuer { return "\(TokenIssuer.key).\(issuer)" }
         return "upstream.tenants.\(tenant).\(listener == .proxy ? "proxy_auth" : "auth")"
     }
 }
 
 extension ServerConfig {
-    /// The ports, and the tenants at them, that ask for tokens.
+    /// The ports, and the tenants at them, that ask for tokens; and the issuers of rules.
     var tokenPorts: [(port: TokenPort, auth: CopyOnWrite<AuthConfig>)] {
         var ports = PortSettings.table(self).map { (port: TokenPort($0.kind), auth: CopyOnWrite(wrappedValue: $0.auth)) }
+        for issuer in rules.issuers { ports.append((TokenPort(issuer: issuer.id), CopyOnWrite(wrappedValue: issuer.auth))) }
         ports.reserveCapacity(ports.count + 2 * upstream.tenants.count)
         for tenant in upstream.tenants {
             ports.append((TokenPort(.upstream, tenant: tenant.id), tenant.$auth))

@@ -57,9 +57,7 @@ final class WorkerConfigurator {
     func configure(_ link: WorkerLink) {
         guard let process = registry.processes[link.worker], let setup = lifecycle.setups[process.generation] else { return }
         tls.give(setup, to: process)
-        link.send(
-            .configure(message(setup, for: process)),
-            lending: [memory.counters.descriptor, memory.quotas.descriptor, memory.agents.descriptor, memory.usage.descriptor])
+        link.send(.configure(message(setup, for: process)), lending: memory.descriptors)
         noteSent("server", setup.config.workerSettings, to: process)
         for (tenant, packed) in zip(setup.config.upstream.tenants, setup.packedTenants) { send(tenant, packed, to: process) }
         for message in setup.tokenKeys.messages(keySets) { link.send(message) }
@@ -100,7 +98,7 @@ final class WorkerConfigurator {
         WorkerSetup(
             index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
             nodeStart: identity.started, directKey: identity.directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys,
-            settings: setup.settings)
+            settings: PreviousRelease.settings(setup.settings, forWorkerOf: process.version))
     }
 
     /// Sends the changes. They take effect together, with the final `apply`.
@@ -111,11 +109,14 @@ final class WorkerConfigurator {
             link.send(.settings(message(new, for: process)))
             noteSent("server", new.config.workerSettings, to: process)
         }
-        for tenant in difference.tenants.changed { send(tenant, tenant.packed, to: process) }
+        for tenant in difference.tenants.changed {
+            send(tenant, PreviousRelease.settings(of: tenant, forWorkerOf: process.version).packed, to: process)
+        }
         for id in difference.tenants.gone { link.send(.tenant(id: id, settings: [])) }
         let changed = Set(difference.tenants.changed.map(\.id))
         let keys = new.tokenKeys.messages(keySets) {
-            difference.ports.contains($0) || ($0.tenant.isEmpty ? difference.hasOtherSettings : changed.contains($0.tenant))
+            let isOfServer = $0.tenant.isEmpty || $0.issuer != nil
+            return difference.ports.contains($0) || (isOfServer ? difference.hasOtherSettings : changed.contains($0.tenant))
         }
         for message in keys { link.send(message) }
         apply(process, routes: difference.hasOtherRoutes ? new.config.proxy.routes : nil)

@@ -28,6 +28,20 @@ struct NodeMemory {
     let quotas: QuotaMemory
     let agents: AgentMemory
     let usage: UsageMemory
+    /// For `VisitorRateTable`. It holds at most a minute's debts, so each program starts a new one.
+    let rates: SharedMemory
+
+    init(counters: SharedMemory, region: CounterRegion, quotas: QuotaMemory, agents: AgentMemory, usage: UsageMemory) throws(SystemError) {
+        self.counters = counters
+        self.region = region
+        self.quotas = quotas
+        self.agents = agents
+        self.usage = usage
+        rates = try SharedMemory(name: "piko-rates", size: VisitorRateTable.byteCount)
+    }
+
+    /// What a new worker gets with its configuration.
+    var descriptors: [Int32] { [counters.descriptor, quotas.descriptor, agents.descriptor, usage.descriptor, rates.descriptor] }
 }
 
 /// All workers.

@@ -25,7 +25,9 @@ struct TunnelExposure {
         facts.routes = proxy.hosts.routes(to: endpoint)
         facts.tenant = proxy.authentications.tenants.named(NameSearch.tenant(endpoint.name))?.visitorAccess
         facts.rules = visitors.rules(of: endpoint.name)
-        entries = Exposure(facts, proxy: proxy.config, owners: proxy.hosts.places.map, providers: visitors.providers).all
+        let owners = proxy.hosts.places.map
+        let issuers = Array(visitors.issuers.keys)
+        entries = Exposure(facts, proxy: proxy.config, owners: owners, providers: visitors.providers, issuers: issuers).all
     }
 
     func members(of tunnel: Tunnel) -> [JSONMember] {

@@ -80,6 +80,8 @@ final class Authentications {
     var upstream: PortAuthentication { ports[.upstream] }
     var admin: PortAuthentication { ports[.admin] }
     var devices: DeviceTokens { ports.devices }
+    /// Changes when those two ports may judge a token differently. New ports come with new issuers, which remember nothing.
+    var keysVersion: Int { proxy.version + upstream.version }
 
     /// Whether an agent's data connections end with its session, whatever ended that. Where agents need a token, what it opened is gone
     /// with it: a session that ended may be one that is not let in any more, and its quota is free for others.
@@ -100,6 +102,7 @@ final class Authentications {
 
     /// Adds a key to the port or tenant, preferably to the one that waits for `apply`.
     func told(_ port: TokenPort, _ kind: TokenKeyKind, _ bytes: [UInt8]) {
+        if let issuer = port.issuer { return visitors.told(issuer: issuer, kind, bytes) }
         guard !port.tenant.isEmpty else { return (nextPorts ?? ports)[port.listener].told(kind, bytes) }
         let tenant = nextTenants[port.tenant] ?? tenants.named(port.tenant)
         (port.listener == .upstream ? tenant?.upstream : tenant?.proxy)?.told(kind, bytes)

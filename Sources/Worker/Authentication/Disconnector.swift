@@ -54,6 +54,8 @@ final class Disconnector {
         recheckLogins()
         _ = endClients(Self.revoked) { connection in
             let request = connection.request
+            let accessToken = request.visit?.accessToken?.claims.identity.digests
+            if let accessToken, revoked.contains(accessToken, tenant: request.target.endpoint?.tenant ?? []) { return true }
             return request.permission.map { revoked.contains($0.identity.digests, tenant: $0.tenant) } ?? false
                 || request.visit?.visitor?.isRevoked(revoked, tenant: request.target.endpoint?.tenant ?? []) == true
         }
@@ -149,9 +151,10 @@ final class Disconnector {
         if order.agent.isEmpty {
             count.clients = endClients(Self.disconnected) { connection in
                 let request = connection.request
-                let visitor = request.origin.needsAdmission ? request.visit?.visitor?.digests ?? [] : []
+                var others = request.origin.needsAdmission ? request.visit?.visitor?.digests ?? [] : []
+                if let permission = request.permission { others.append(permission.identity.digests) }
                 return request.target.endpoint.map(isMeant) ?? false
-                    && (isMeant(request.identity?.digests ?? TokenDigests()) || visitor.contains(where: isMeant))
+                    && (isMeant(request.identity?.digests ?? TokenDigests()) || others.contains(where: isMeant))
             }
         }
         count.agents = endAgents(.disconnected) { endpoint, agent, token in

@@ -69,6 +69,8 @@ struct RequestPhases {
     /// The client's address, once the request has passed `address`.
     private(set) var address: IPAddress?
     private var isRaw = false
+    /// The path that the agent gets. Set only if a rule has `except_paths`.
+    private var path: [UInt8]?
     /// The port that a raw client has connected to; 0 for a lane of UDP flows.
     var localPort: UInt16?
 
@@ -120,7 +122,9 @@ struct RequestPhases {
         guard all.tenants.hasUsers || target.tenant != nil || all.visitors.hasGuardLists else { return true }
         let tenant = target.tenant.flatMap { all.tenants.named($0.id) }
         let policy = all.visitors.policy(of: endpoint, tenant)
-        return Phase.allCases.allSatisfy { stillPasses($0, endpoint, tenant, policy, port) }
+        if Phase.allCases.allSatisfy({ stillPasses($0, endpoint, tenant, policy, port) }) { return true }
+        guard let path else { return false }
+        return Phase.allCases.allSatisfy { stillPasses($0, endpoint, tenant, policy?.onPath(path), port) }
     }
 
     /// Each phase's check of an open connection. It has no default, so that a new guard can't be forgotten here.
@@ -146,7 +150,7 @@ struct RequestPhases {
             }
             // A tenant's audience and issuer are for its own tokens.
             let keys = permission?.isInvite == true ? all.proxy : Self.tokens(of: tenant, isStream: target.tcp != nil, port)
-            let hasToken = permission?.identity.terms.meets(keys.demands) == true
+            let hasToken = permission.map { keys.isContent(with: $0.identity) } == true
             return hasToken || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port)
         case .address:
             return tenant?.proxyAccess.admits(address) != false
@@ -157,7 +161,7 @@ struct RequestPhases {
             }
             return used == due
         case .rules:
-            return policy?.stillAdmits(visit, from: address, isStream: isRaw || target.tcp != nil) != false
+            return policy?.stillAdmits(visit, from: address, isStream: isRaw || target.tcp != nil, all.visitors) != false
         case .forwardAuth:
             // `rules` demands that the same service has approved.
             return true
@@ -171,7 +175,9 @@ struct RequestPhases {
     func needsStreamListener(_ port: ProxyPort) -> Bool { policy(port)?.demands.needsStreamListener == true }
 
     /// Whom the request's token or session stands for. Nil if another process has checked it.
-    var identity: TokenIdentity? { permission?.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil) }
+    var identity: TokenIdentity? {
+        visit?.accessToken?.claims.identity ?? permission?.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil)
+    }
 
     /// Who the visitor is. Nil for an anonymous one, and if another process has checked the request.
     var principal: Principal? {
@@ -230,7 +236,7 @@ struct RequestPhases {
         case .identity:
             guard origin.needsAdmission else { break }
             let policy = policy(port)
-            if let policy, policy.hasOrUserRule { return try checkTokenOrUser(policy, head, bytes, port) }
+            if let policy, policy.mayExcuseToken { return try checkTokenUnlessExcused(policy, head, bytes, port) }
             permission = try checkToken(head, bytes, port, for: target.endpoint, policy)
         case .address:
             guard origin.needsAdmission else { break }
@@ -252,7 +258,7 @@ struct RequestPhases {
         case .rules:
             guard let policy = policy(port) else { break }
             affinity = policy.affinity
-            return try RuleCheck(port, origin, target).run(policy, client, head, bytes, visit: &visit)
+            return try checkRules(policy, client, head, bytes)
         case .ownerQuota:
             if origin.needsAdmission { try drawFromOwner(port) }
         case .forwardAuth:
@@ -283,6 +289,15 @@ struct RequestPhases {
             return .admitted(Admitted(endpoint, origin, isUnknown: mustSearch && target.choice == AskedName.Choice.none))
         }
         return nil
+    }
+
+    @inline(never)
+    private mutating func checkRules(_ policy: EndpointPolicy, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>)
+        throws(HTTPError) -> Outcome?
+    {
+        let caller = Caller(identity: permission?.identity, isInvite: permission?.isInvite == true, user: userLogin?.user)
+        let applied = path.map(policy.onPath) ?? policy
+        return try RuleCheck(client.port, origin, target).run(applied, client, head, bytes, caller: caller, visit: &visit)
     }
 
     /// Whether an HTTP request must not reach an agent with a TCP, TLS or UDP listener.
@@ -361,10 +376,30 @@ struct RequestPhases {
         return policy?.requiresToken == true || tokens(of: tenant, isStream: isStream, port).isEnabled
     }
 
-    /// For a request whose endpoint is not settled. Where a login may replace the token, `identity` decides alone.
+    /// For a request whose endpoint is not settled. Where a rule may excuse the token, `identity` decides alone.
     private mutating func checkAnyToken(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) throws(HTTPError) {
         let policy = policy(port)
-        if policy?.hasOrUserRule != true { _ = try checkToken(head, bytes, port, for: nil, policy) }
+        if policy?.mayExcuseToken != true { _ = try checkToken(head, bytes, port, for: nil, policy) }
+    }
+
+    /// A preflight needs no token, and neither may an excepted path or a user.
+    @inline(never)
+    private mutating func checkTokenUnlessExcused(_ whole: EndpointPolicy, _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort)
+        throws(HTTPError) -> Outcome?
+    {
+        if let answer = whole.crossOrigin?.answer(toPreflight: head, bytes) {
+            try draw(addressQuota(head, bytes, port), port)
+            return .answer(answer)
+        }
+        if whole.hasExceptPaths, target.tcp == nil { path = RuleCheck(port, origin, target).servicePath(head, bytes) }
+        let policy = path.map(whole.onPath) ?? whole
+        if policy.hasOrUserRule { return try checkTokenOrUser(policy, head, bytes, port) }
+        // On an excepted path, a user's login still counts as the tenant's token.
+        if whole.hasOrUserRule, Self.needsToken(policy, target.tenant, isStream: false, port) {
+            return try checkTokenOrUser(whole, head, bytes, port)
+        }
+        permission = try checkToken(head, bytes, port, for: target.endpoint, policy)
+        return nil
     }
 
     /// The session comes first, because a browser's `Authorization` is meant for the service.

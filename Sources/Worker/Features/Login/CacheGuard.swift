@@ -18,7 +18,7 @@ enum CacheGuard {
     private static func hasPassedRule(_ client: ProxyConnection) -> Bool {
         guard let visit = client.request.visit else { return false }
         // The service learns the visitor's name also on a public path, in headers that the cache never sees.
-        if visit.visitor != nil { return true }
+        if visit.visitor != nil || visit.accessToken != nil { return true }
         let policy = visit.policy
         if policy.requiresToken || policy.hasAllowList { return true }
         for rule in policy.rules {

@@ -1,5 +1,6 @@
-// The rules that apply to one endpoint: the operator's first matching entry, and its tenant's. A request must pass all of them.
+// The rules that apply to one endpoint: the operator's and its tenant's. A request must pass all of them.
 
+import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoCrypto
@@ -7,7 +8,7 @@ import PikoServerSettings
 import PikoText
 import PikoWire
 
-/// One entry of `endpoints`, in the form that requests need.
+/// One rule, in the form that requests need.
 final class PreparedRule: ListedRule {
     /// Changes to the fields of a message.
     struct Headers {
@@ -15,9 +16,10 @@ final class PreparedRule: ListedRule {
         let dropped: [[UInt8]]
         private(set) var lines: [(name: [UInt8], line: [UInt8])]
 
-        init(_ config: EndpointRule.Headers) {
+        /// `subject`: the name of `subject_header`, or empty.
+        init(_ config: EndpointRule.Headers, subject: String = "") {
             lines = config.set.map { (FieldEdits.name($0.prefix { $0 != ":" }), Array("\($0)\r\n".utf8)) }
-            dropped = config.remove.map(FieldEdits.name) + lines.map(\.name)
+            dropped = config.remove.map(FieldEdits.name) + lines.map(\.name) + (subject.isEmpty ? [] : [FieldEdits.name(subject)])
         }
 
         var withoutValues: Headers {
@@ -31,14 +33,23 @@ final class PreparedRule: ListedRule {
     let isOperators: Bool
     let hasLogin: Bool
     let hasForwardAuth: Bool
+    let hasJWT: Bool
+    private let audience: [UInt8]
+    private let subjects: [Glob]
+    /// Cached by `VisitorRules`.
+    var issuer: (version: Int, found: Issuer?)?
+    /// Set if it stands for a rule whose `except_paths` has lifted its guards.
+    private(set) var isExcepted = false
     let access: AddressAccess
     let request: Headers
     let response: Headers
     /// What forward auth supplies, so that no client may.
     let copied: [[UInt8]]
     let pattern: EndpointPattern
+    let exceptions: [EndpointPattern]
     let isHidden: Bool
     let isForOwner: Bool
+    private let aim: EndpointPattern.Aim
     let source: GuardList.Source
 
     init(
@@ -48,11 +59,15 @@ final class PreparedRule: ListedRule {
         self.source = source ?? (isOperators ? .settings : .tenant)
         self.config = config
         self.isHidden = isHidden
+        self.aim = aim
         isForOwner = aim == .owner
         self.isOperators = isOperators
         (hasLogin, hasForwardAuth) = (config.hasLogin, config.hasForwardAuth)
         access = AddressAccess(allow: AddressBlocks(checked: config.access.allow), deny: AddressBlocks(checked: config.access.deny))
-        request = Headers(config.requestHeaders)
+        hasJWT = config.hasJWT
+        audience = Array(config.jwt.audience.utf8)
+        subjects = config.jwt.subjects.map { Glob($0.utf8) }
+        request = Headers(config.requestHeaders, subject: config.subjectHeader)
         // The response headers of a pattern such as "*" are meant for everybody's visitors.
         let isForEverybody = aim == .noTenant && config.match.hasPrefix("*")
         var responseHeaders = config.responseHeaders
@@ -60,11 +75,24 @@ final class PreparedRule: ListedRule {
         response = Headers(responseHeaders)
         copied = config.forwardAuth.copiedHeaders.map(FieldEdits.name)
         pattern = EndpointPattern(config.match)
+        exceptions = config.except.map { EndpointPattern($0) }
     }
 
-    /// Whether the path needs no login. A path that a service could read as lying elsewhere never qualifies.
-    func isPublic(path: [UInt8]) -> Bool {
-        config.login.publicPaths.contains { pattern in
+    /// The rule as it applies on one of its `except_paths`.
+    fileprivate var withoutGuards: PreparedRule {
+        let rule = PreparedRule(config.withoutGuards, isOperators: isOperators, isHidden: isHidden, aim: aim, source: source)
+        rule.isExcepted = true
+        return rule
+    }
+
+    /// Whether the path needs no login.
+    func isPublic(path: [UInt8]) -> Bool { Self.isListed(path, in: config.login.publicPaths) }
+
+    fileprivate func excepts(path: [UInt8]) -> Bool { Self.isListed(path, in: config.exceptPaths) }
+
+    /// A path that a service could read as lying elsewhere never qualifies.
+    private static func isListed(_ path: [UInt8], in patterns: [String]) -> Bool {
+        patterns.contains { pattern in
             let folder = Wildcard.prefix(of: pattern)
             return (folder != nil || path.count == pattern.utf8.count) && RequestPath.isWithin(path, folder: (folder ?? pattern).utf8)
         }
@@ -72,6 +100,16 @@ final class PreparedRule: ListedRule {
 
     func admits(_ visitor: Visitor) -> Bool {
         config.login.people.admits(email: visitor.email, domain: visitor.domain) || group(among: visitor.groups) != nil
+    }
+
+    func isAudience(of token: CheckedToken) -> Bool { token.claims.audiences.contains(audience) }
+
+    /// For a token of its issuer.
+    func admits(_ token: CheckedToken) -> Bool {
+        if token.admittingRule === self { return true }
+        guard isAudience(of: token), subjects.contains(where: { $0.matches(token.claims.subject[...]) }) else { return false }
+        token.admittingRule = self
+        return true
     }
 
     /// The first of the groups that this rule admits.
@@ -91,11 +129,24 @@ final class EndpointPolicy {
     let provider: String?
     /// A session holds only the groups that these rules named when it began.
     let groupsDigest: String
-    /// Whether a login or forward auth takes the place of the port's token.
+    /// Whether a login, `jwt` or forward auth takes the place of the port's token.
     let waivesToken: Bool
     let requiresToken: Bool
     /// Whether a user's login may count as that token (`UserLoginCheck`).
     let hasOrUserRule: Bool
+    let hasExceptPaths: Bool
+    let hasJWT: Bool
+    let crossOrigin: CrossOriginPolicy?
+    /// Whether some requests may get in without a token that the others need.
+    let mayExcuseToken: Bool
+    /// "NAME: " for each `subject_header`.
+    let subjectLineStarts: [[UInt8]]
+    /// Whether those name the subject of `jwt`, and never that of a Piko token.
+    let namesAccessToken: Bool
+    let requestRateMax: Int?
+    let visitorRateMax: Int?
+    /// Cached by `Caller`.
+    var rateSecret: UInt64?
     let restrictsAddresses: Bool
     /// Whether an allow list keeps strangers out.
     let hasAllowList: Bool
@@ -127,34 +178,60 @@ final class EndpointPolicy {
     let version: Int
     /// Made for the first request that brings another digest.
     var transition: RuleTransition?
+    private let endpoint: String
+    private let preferences: RulePreferences
+    /// The results of `onPath`, by the indexes of the rules that they lift.
+    private var lifted: [[Int]: EndpointPolicy] = [:]
 
-    init(_ rules: [PreparedRule], endpoint: String, version: Int, preferences: RulePreferences = RulePreferences()) {
+    private static let liftedMax = 16
+
+    /// `whole`: set if `except_paths` has lifted some of that policy's guards.
+    init(
+        _ rules: [PreparedRule], endpoint: String, version: Int, preferences: RulePreferences = RulePreferences(),
+        partOf whole: EndpointPolicy? = nil
+    ) {
         let configs = rules.map(\.config)
+        let ranked = RuleSet<PreparedRule>.ranked(rules)
+        self.endpoint = endpoint
+        self.preferences = preferences
         affinity = preferences.affinity
         timeout = preferences.timeout
         self.rules = rules
         self.version = version
-        digest = rules.isEmpty ? "-" : Self.digest(configs.map(\.settingText))
+        digest = whole?.digest ?? (rules.isEmpty ? "-" : Self.digest(configs.map(\.settingText)))
         provider = configs.first(where: \.hasLogin)?.login.provider
         groupsDigest = Self.digest(configs.flatMap(\.login.groups))
         demands = RuleDemands(rules)
         requiresToken = demands.requiresToken
         hasOrUserRule = demands.hasOrUserRule
+        hasExceptPaths = configs.contains { !$0.exceptPaths.isEmpty }
+        hasJWT = rules.contains(where: \.hasJWT)
+        let crossOrigin = CrossOriginPolicy(rules)
+        self.crossOrigin = crossOrigin
+        mayExcuseToken = hasOrUserRule || hasExceptPaths || crossOrigin != nil
+        subjectLineStarts = whole?.subjectLineStarts ?? Self.subjectHeaders(of: ranked).map { Array("\($0): ".utf8) }
+        namesAccessToken = whole?.hasJWT ?? hasJWT
+        requestRateMax = configs.map(\.requestRateMax).filter { $0 > 0 }.min()
+        visitorRateMax = configs.map(\.visitorRateMax).filter { $0 > 0 }.min()
         restrictsAddresses = rules.contains { !$0.access.isOpen }
         hasAllowList = rules.contains { $0.access.allow.isRestrictive }
         waivesToken = demands.waivesToken
         needsHTTP = demands.needsHTTP
-        pinsClient = configs.contains { $0.hasForwardAuth || $0.requestRateMax > 0 }
+        pinsClient = configs.contains { $0.hasForwardAuth || $0.requestRateMax > 0 || $0.visitorRateMax > 0 }
         bodyBytesMax = configs.map(\.bodyBytesMax).filter { $0 > 0 }.min()
         ruledTrace = TraceFields(among: rules.flatMap(\.request.dropped))
         // A tracestate means nothing without its traceparent.
         let orphans = ruledTrace.contains(.parent) ? [FieldEdits.name("tracestate")] : []
-        droppedNames = rules.flatMap { $0.request.dropped + $0.copied } + orphans
-        addedLines = Self.lines(rules.map { $0.isForOwner ? $0.request : $0.request.withoutValues }).flatMap(\.self)
+        // Another owner's service could use the token at the API that it was made for.
+        let tokens = rules.contains { $0.hasJWT && !$0.isForOwner } ? [FieldEdits.name("authorization")] : []
+        droppedNames = whole?.droppedNames ?? rules.flatMap { $0.request.dropped + $0.copied } + orphans + tokens
+        addedLines = Self.lines(ranked.map { $0.isForOwner ? $0.request : $0.request.withoutValues }).flatMap(\.self)
         hiddenNames = configs.flatMap(\.requestHeaders.setNames)
         droppedResponseNames = rules.flatMap(\.response.dropped)
         decidesCaching = droppedResponseNames.contains(FieldEdits.name("cache-control"))
-        let responseLines = Self.lines(rules.map(\.response))
+        let responseLines = Self.lines(ranked.map(\.response)).filter {
+            crossOrigin == nil || !ASCII.lowercased($0).starts(with: CrossOriginPolicy.fieldPrefix)
+        }
         let cookies = rules.filter { !$0.isOperators }.flatMap(\.response.lines).filter { $0.name == Self.setCookie }.map(\.line)
         addedResponseLines = responseLines.filter { !cookies.contains($0) }.flatMap(\.self)
         tenantCookieLines = responseLines.filter { cookies.contains($0) }
@@ -164,21 +241,50 @@ final class EndpointPolicy {
 
     private static let setCookie = FieldEdits.name("set-cookie")
 
+    /// The policy for a request with that path, without the guards that `except_paths` lifts there.
+    func onPath(_ path: [UInt8]) -> EndpointPolicy {
+        let indexes = rules.indices.filter { rules[$0].excepts(path: path) }
+        if indexes.isEmpty { return self }
+        if let known = lifted[indexes] { return known }
+        let left = rules.indices.map { indexes.contains($0) ? rules[$0].withoutGuards : rules[$0] }
+        let policy = EndpointPolicy(left, endpoint: endpoint, version: version, preferences: preferences, partOf: self)
+        if lifted.count == Self.liftedMax { lifted = [:] }
+        lifted[indexes] = policy
+        return policy
+    }
+
     /// Whether a running request may go on that was admitted under other rules.
-    func stillAdmits(_ visit: Visit?, from address: IPAddress?, isStream: Bool) -> Bool {
+    func stillAdmits(_ visit: Visit?, from address: IPAddress?, isStream: Bool, _ all: VisitorRules) -> Bool {
         let passed = visit?.policy.rules.map(\.config) ?? []
+        let skipped = visit?.skippedLogins ?? []
+        let logins = (visit?.policy.rules ?? []).filter { rule in rule.hasLogin && !skipped.contains { $0 === rule } }.map(\.config.login)
         return rules.allSatisfy { rule in
             guard rule.access.admits(address) else { return false }
-            if isStream { return !rule.hasLogin && !rule.hasForwardAuth }
+            if isStream { return !rule.config.identifiesVisitors && rule.config.subjectHeader.isEmpty }
             if rule.hasForwardAuth, !passed.contains(where: { $0.forwardAuth == rule.config.forwardAuth }) { return false }
-            guard rule.hasLogin, !passed.contains(where: { $0.login == rule.config.login }) else { return true }
+            if rule.hasJWT {
+                if let token = visit?.accessToken, all.issuer(of: rule)?.name == token.claims.issuer, rule.admits(token) { return true }
+                if !rule.hasLogin { return false }
+            }
+            guard rule.hasLogin, !rule.isExcepted, !logins.contains(rule.config.login) else { return true }
             if let visitor = visit?.visitor { return visit?.policy.provider ?? provider == provider && rule.admits(visitor) }
             // An anonymous visitor has come by a public path.
-            return passed.contains { $0.hasLogin && Set($0.login.publicPaths).isSubset(of: rule.config.login.publicPaths) }
+            return logins.contains { Set($0.publicPaths).isSubset(of: rule.config.login.publicPaths) }
         }
     }
 
-    /// The operator has the last word on a field.
+    /// As with `lines`, a rule of a higher rank that sets or removes the field decides. Forward auth's fields are its own.
+    private static func subjectHeaders(of ranked: [PreparedRule]) -> [String] {
+        let deciding = ranked.indices.filter { index in
+            let rule = ranked[index]
+            guard rule.isForOwner, !rule.config.subjectHeader.isEmpty else { return false }
+            let name = FieldEdits.name(rule.config.subjectHeader)
+            return !ranked[..<index].contains { $0.request.dropped.contains(name) || $0.copied.contains(name) }
+        }
+        return deciding.map { ranked[$0].config.subjectHeader }
+    }
+
+    /// The first rule that names a field decides about it.
     private static func lines(_ all: [PreparedRule.Headers]) -> [[UInt8]] {
         all.indices.flatMap { index in
             all[index].lines.filter { line in !all[..<index].contains { $0.dropped.contains(line.name) } }.map(\.line)

@@ -191,6 +191,7 @@ final class ForwardCheck: Channel {
         // The operator's service may well set a cookie for the whole domain.
         let shared = rule.isOperators ? [] : client.port.cookies.check(response.head, bytes, for: client)
         for field in response.head.fields where !Self.isOwn(field, bytes) {
+            if !isAllowed, visit.policy.crossOrigin != nil, CrossOriginPolicy.isOwn(field, bytes) { continue }
             if field.known == .setCookie {
                 // After a 2xx, the cookie renews the visitor's session.
                 if !LoginCookie.isOurs(bytes, field.value), !shared.contains(field.name.lowerBound) {

@@ -1,4 +1,4 @@
-// Applies an endpoint's rules to one request (docs/visitors.md). The worker that has the client checks them. Every later worker and node
+// Applies an endpoint's rules to one request (docs/rules.md). The worker that has the client checks them. Every later worker and node
 // demands the proof of that, so a version without rules can't lead around them.
 
 import PikoAuthentication
@@ -47,9 +47,10 @@ struct RuleCheck {
     private var login: LoginKeys? { port.authentications.visitors.login }
 
     /// Returns nil if the request passes. Sets `visit` unless nothing about the request has to change.
-    func run(_ policy: EndpointPolicy, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>, visit made: inout Visit?)
-        throws(HTTPError) -> RequestPhases.Outcome?
-    {
+    func run(
+        _ policy: EndpointPolicy, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>, caller: Caller,
+        visit made: inout Visit?
+    ) throws(HTTPError) -> RequestPhases.Outcome? {
         if target.tcp != nil, refusesStreams(policy) { throw .onlyHTTP }
         if let timeout = policy.timeout { ExchangeRules.limit(client, responseTimeout: timeout) }
         if head.isChunked { ExchangeRules.drop(client, requestTrailers: TrailerFilter(names: policy.droppedNames)) }
@@ -74,11 +75,15 @@ struct RuleCheck {
         made = visit
         if let proof { visit.visitor = proof.visitor }
         guard isClient else { return nil }
+        if policy.hasExceptPaths, policy.rules.contains(where: \.isExcepted) { visit.isStranger = true }
         if policy.restrictsAddresses {
             for rule in policy.rules where !rule.access.admits(visit.address) {
                 if rule.source == .lost { throw Self.rulesLost }
                 throw rule.source == .former ? Self.ownerClosed : TenantTable.notAllowed
             }
+        }
+        if policy.hasJWT, let endpoint = target.endpoint {
+            try AccessTokenCheck.run(visit, head, bytes, at: endpoint, port.authentications)
         }
         let session = login.flatMap { SessionLookup(keys: $0, policy: policy, target: target, port: port).find(own: cookie, head, bytes) }
         if let outcome = try checkLogin(visit, session, head, bytes) { return outcome }
@@ -86,7 +91,8 @@ struct RuleCheck {
             if head.contentLength ?? 0 > UInt64(bytesMax) { throw ExchangeRules.bodyTooLarge }
             if head.isChunked { ExchangeRules.limit(client, chunkedBytes: bytesMax) }
         }
-        try drawRates(policy)
+        if !policy.subjectLineStarts.isEmpty { caller.addSubjectLines(to: visit) }
+        if policy.pinsClient { try drawRates(visit, caller) }
         return nil
     }
 
@@ -97,7 +103,8 @@ struct RuleCheck {
         guard origin.isRelayed || origin.isNode, let endpoint = target.endpoint else { return .refuse }
         if proof == nil, head.contains(.xPikoCredential) { return .refuse }
         let address = proof?.address ?? origin.client(head, bytes, port.entrances).ip
-        guard policy.rules.allSatisfy({ $0.access.admits(address) }) else { return .refuse }
+        let applied = policy.hasExceptPaths && target.tcp == nil ? policy.onPath(servicePath(head, bytes)) : policy
+        guard applied.rules.allSatisfy({ $0.access.admits(address) }) else { return .refuse }
         if policy.transition == nil {
             policy.transition = RuleTransition(former: port.authentications.visitors.history.digests(of: endpoint.name, besides: policy))
         }
@@ -111,8 +118,9 @@ struct RuleCheck {
     func runRaw(_ policy: EndpointPolicy) throws(HTTPError) -> Visit {
         if refusesStreams(policy) || policy.requiresToken { throw .onlyHTTP }
         for rule in policy.rules where !rule.access.admits(origin.peer.ip) { throw TenantTable.notAllowed }
-        try drawRates(policy)
-        return Visit(policy, address: origin.peer.ip)
+        let visit = Visit(policy, address: origin.peer.ip)
+        try drawRates(visit, Caller(identity: nil, isInvite: false, user: nil))
+        return visit
     }
 
     /// One stream to an HTTP listener could carry any number of requests, so a rate permits streams only if the agents announce TCP or TLS.
@@ -164,9 +172,19 @@ struct RuleCheck {
             visit.visitor = session.visitor
             return nil
         }
+        var (isAdmitted, isSkipped) = (false, false)
         for rule in visit.policy.rules where rule.hasLogin {
-            guard rule.config.login.provider == visit.policy.provider else { throw Self.twoProviders }
-            if isKnown, let session, rule.admits(session.visitor) { continue }
+            let isOptional = rule.isExcepted || visit.skippedLogins.contains { $0 === rule }
+            let hasProvider = rule.config.login.provider == visit.policy.provider
+            guard hasProvider || isOptional else { throw Self.twoProviders }
+            if hasProvider, isKnown, let session, rule.admits(session.visitor) {
+                isAdmitted = true
+                continue
+            }
+            if isOptional {
+                isSkipped = true
+                continue
+            }
             // On a public path, a visitor whom the rule does not admit is anonymous.
             if isPublic(rule, head, bytes) {
                 isKnown = false
@@ -180,7 +198,8 @@ struct RuleCheck {
             visit.visitor = session.visitor
             return deny(session.visitor, head, bytes)
         }
-        if isKnown { visit.visitor = session?.visitor }
+        // The service must not take a visitor whom no login admits for one of its people.
+        if isKnown, isAdmitted || !isSkipped { visit.visitor = session?.visitor }
         // Otherwise an agent's rule would ask for one login after another.
         guard isRevoked, visit.policy.provider == nil, let session else { return nil }
         return deny(session.visitor, head, bytes)
@@ -188,10 +207,14 @@ struct RuleCheck {
 
     /// Judges the path that the service gets, and nothing else of the request.
     func isPublic(_ rule: PreparedRule, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
-        guard !rule.config.login.publicPaths.isEmpty else { return false }
+        !rule.config.login.publicPaths.isEmpty && rule.isPublic(path: servicePath(head, bytes))
+    }
+
+    /// The path that this server sends to the agent.
+    func servicePath(_ head: borrowing Head, _ bytes: Span<UInt8>) -> [UInt8] {
         var sent = ByteBuffer()
         HeadWriter.writeTarget(head, bytes, stripping: target.routed?.strippedBytes ?? 0, into: &sent)
-        return rule.isPublic(path: Array([UInt8](copying: sent.span).prefix { $0 != UInt8(ascii: "?") }))
+        return Array([UInt8](copying: sent.span).prefix { $0 != UInt8(ascii: "?") })
     }
 
     func demandLogin(_ provider: String?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
@@ -223,10 +246,11 @@ struct RuleCheck {
 
     // MARK: Rates
 
-    private func drawRates(_ policy: EndpointPolicy) throws(HTTPError) {
-        guard policy.pinsClient, let endpoint = target.endpoint,
-            let rate = policy.rules.map(\.config.requestRateMax).filter({ $0 > 0 }).min()
-        else { return }
+    /// The visitor's own rate comes first, so that its refused requests cost the others nothing.
+    private func drawRates(_ visit: Visit, _ caller: Caller) throws(HTTPError) {
+        guard let endpoint = target.endpoint else { return }
+        guard caller.drawRate(visit, at: endpoint, port) else { throw Self.tooMany }
+        guard let rate = visit.policy.requestRateMax else { return }
         guard var hold = Self.draw(QuotaLimits(requestRate: UInt32(rate)), of: [1] + endpoint.bytes, port) else { throw Self.tooMany }
         port.quotas.giveBack(&hold)
     }

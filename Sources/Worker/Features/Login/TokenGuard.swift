@@ -17,7 +17,8 @@ enum TokenGuard {
     static func removingToken(of client: ProxyConnection, besides others: FieldEdits?) -> FieldEdits? {
         // The parser refuses a second such field.
         guard let field = client.head.fields.first(where: { $0.known == .authorization }) else { return others }
-        let isWithheld = client.withHeadBytes { withholds($0.extracting(field.value), from: client.request.target, client) }
+        let checked = client.request.visit?.accessToken
+        let isWithheld = client.withHeadBytes { withholds($0.extracting(field.value), checked, from: client.request.target, client) }
         guard isWithheld, !isSetByRule(client) else { return others }
         var edits = others ?? FieldEdits()
         edits.dropped = Set(edits.dropped + [field.name.lowerBound]).sorted()
@@ -31,15 +32,18 @@ enum TokenGuard {
 
     /// The same for a phase, which can't read `client.request` because it is changing it.
     static func line(of values: [[UInt8]], to target: EndpointResolver, for client: ProxyConnection) -> [UInt8] {
-        values.last { !withholds($0.span, from: target, client) }.map { Array("Authorization: ".utf8) + $0 + [0x0d, 0x0a] } ?? []
+        values.last { !withholds($0.span, nil, from: target, client) }.map { Array("Authorization: ".utf8) + $0 + [0x0d, 0x0a] } ?? []
     }
 
-    /// Whether the service of the client's request must not get that value of `Authorization`.
-    private static func withholds(_ value: Span<UInt8>, from target: EndpointResolver, _ client: ProxyConnection) -> Bool {
+    /// Whether the service of the client's request must not get that value of `Authorization`. `checked`: set if it is an access token.
+    private static func withholds(_ value: Span<UInt8>, _ checked: CheckedToken?, from target: EndpointResolver, _ client: ProxyConnection)
+        -> Bool
+    {
         guard let endpoint = target.endpoint else { return false }
         let all = client.port.authentications
         // A server without owners passes every token on, as the original Piko does.
         guard all.tenants.hasUsers || target.tenant != nil || isDevice(endpoint, of: client) else { return false }
+        if let version = checked?.harmlessAt, version == all.keysVersion, !isDevice(endpoint, of: client) { return false }
         let token = value.extracting(lastWord(of: value))
         // Basic credentials and most API keys end here, because every JWT has dots.
         guard firstIndex(of: UInt8(ascii: "."), in: token, range: token.indices) < token.count else { return false }
@@ -48,7 +52,10 @@ enum TokenGuard {
         switch all.proxy.holder(of: token, now: now) {
         case .user: return true
         case .other: return !belongsToOperator(endpoint, of: client)
-        case nil: return all.upstream.holder(of: token, now: now) == .user
+        case nil:
+            let holder = all.upstream.holder(of: token, now: now)
+            if holder == nil { checked?.harmlessAt = all.keysVersion }
+            return holder == .user
         }
     }
 

@@ -12,6 +12,12 @@ final class Visit {
     /// The client's address, as the worker that has the client saw it.
     let address: IPAddress?
     var visitor: Visitor?
+    /// Set if a rule's `jwt` has checked one.
+    var accessToken: CheckedToken?
+    /// The rules whose login that token has replaced.
+    var skippedLogins: [PreparedRule] = []
+    /// Set if `max_visitor_rate` has refused the request.
+    var retrySeconds: UInt64?
     /// The request had a session, but another origin's page may have sent it.
     var isForgeable = false
     /// A guard has let this request pass, but may refuse the visitor at other paths.
@@ -116,10 +122,32 @@ final class Visit {
 
     // MARK: The response
 
-    /// Applies `response_headers`, and keeps the service from setting our cookies. The worker that has the client does both.
+    /// The worker that has the client changes its responses.
     static func editResponse(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) {
         // Our own answers have no first byte.
-        if client.summary.firstByte != nil { CacheGuard.check(head, bytes, for: client) }
+        let isOwn = client.summary.firstByte == nil
+        if !isOwn { CacheGuard.check(head, bytes, for: client) }
+        editFields(client, head, bytes)
+        if isOwn { return editOwnAnswer(client, head, bytes) }
+        guard let crossOrigin = client.request.visit?.policy.crossOrigin, client.request.origin.needsAdmission else { return }
+        crossOrigin.edit(client, response: head, bytes)
+    }
+
+    /// A request that an earlier phase than the rules has answered has no visit.
+    @inline(never)
+    private static func editOwnAnswer(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) {
+        guard client.request.origin.needsAdmission else { return }
+        if let seconds = client.request.visit?.retrySeconds {
+            let others = client.responseEdits.fields.split(separator: 0x0a).filter { !$0.starts(with: "Retry-After:".utf8) }
+            client.responseEdits.fields = others.flatMap { Array($0) + [0x0a] } + Array("Retry-After: \(seconds)\r\n".utf8)
+        }
+        let policy = client.port.authentications.visitors.policy(of: client.request.target.endpoint, client.request.target.tenant)
+        policy?.crossOrigin?.edit(client, response: head, bytes)
+    }
+
+    /// Applies `response_headers`, and keeps the service from setting our cookies.
+    @inline(__always)
+    private static func editFields(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) {
         let guardsCookies = head.contains(.setCookie) && client.port.authentications.visitors.login != nil
         guard guardsCookies || client.request.visit?.policy.changesResponses == true, client.request.origin.needsAdmission else { return }
         let policy = client.request.visit?.policy

@@ -4,6 +4,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoCrypto
+import PikoMemory
 import PikoServerSettings
 import PikoText
 
@@ -16,6 +17,12 @@ final class VisitorRules {
     private(set) var hasGuardLists = false
     var providers: [String] { ruleSet.providers }
     let questions: LoginQuestions
+    /// By their IDs.
+    private(set) var issuers: [String: Issuer] = [:]
+    /// Those that wait for `apply`, and get their keys meanwhile.
+    private var nextIssuers: [String: Issuer]?
+    /// For `max_visitor_rate`. The worker sets it before it serves.
+    var rates: VisitorRateTable?
     private let tenants: TenantTable
     private let hosts: HostTable
     private var ruleSet = RuleSet<PreparedRule>()
@@ -34,17 +41,31 @@ final class VisitorRules {
         self.hosts = hosts
         self.questions = questions
         self.nodeKey = MessageAuthentication(key: Array("piko: key of an endpoint's agents".utf8) + nodeKey)
-        next = config
+        prepare(config)
         apply()
     }
 
-    func prepare(_ config: RulesConfig) { next = config }
+    func prepare(_ config: RulesConfig) {
+        next = config
+        nextIssuers = Dictionary(config.issuers.map { ($0.id, Issuer($0)) }) { first, _ in first }
+    }
+
+    /// Adds a key to an issuer, preferably to the one that waits for `apply`.
+    func told(issuer id: String, _ kind: TokenKeyKind, _ bytes: [UInt8]) { (nextIssuers ?? issuers)[id]?.keys.told(kind, bytes) }
+
+    /// Nil if this node lacks the issuer that the rule's `jwt` names.
+    func issuer(of rule: PreparedRule) -> Issuer? {
+        if let known = rule.issuer, known.version == version { return known.found }
+        rule.issuer = (version, issuers[rule.config.jwt.issuer])
+        return rule.issuer?.found
+    }
 
     /// Call it after any change of the configuration or of a tenant.
     func apply() {
         version += 1
         guard let config = next.take() else { return }
         ruleSet.configure(config)
+        issuers = nextIssuers.take() ?? issuers
         hasRules = !config.endpoints.isEmpty
         login = LoginKeys(config)
     }
