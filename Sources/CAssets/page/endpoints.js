@@ -240,6 +240,7 @@ export function drawEndpoint() {
   setFacts($("endpoint-facts"), !row ? {} : {
     "Kind": known.kind, "Owner": owner(row),
     "Who has access": explanation?.summary, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
+    "Excepted from": explanation?.excepted?.map((one) => one.match).join(", "),
     "Requests": `${rate(row.requests)} a second; ${number(row.total)} since the nodes started, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,
   });
