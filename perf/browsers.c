@@ -12,6 +12,7 @@
 // Otherwise each request chooses one at random. The hosts are e0.example, e1.example and so on. Every body is checked.
 // After "Connection: close" or GOAWAY, a connection finishes its requests and is opened again.
 // PREFIX and DOMAIN replace "e" and "example". With them, all connections keep to their SNI, and send a cookie of 330 bytes.
+// If PIKO_ORIGIN is set, they call an API as a page of that origin does, and AUTHORIZATION is that API's own.
 //
 // It warms up, prints "begin", and waits for an empty line. After the measurement it prints "end" and one JSON object.
 // No request is under way at either word. Another line starts the next round on the same connections.
@@ -32,7 +33,7 @@
 
 enum { BODY_BYTES = 4096, INPUT_BYTES = 32768, HEADER_COUNT = 9, LATENCIES_MAX = 1 << 22, FRAME_HEAD = 9 };
 enum { LARGE_BYTES = 1 << 20, LARGE_EVERY = 50, PAGE_STREAMS = 8, OUTPUT_BYTES = 4096 };
-enum { COOKIE_HEADER = 5, TOKEN_HEADER = 8, LONG_COOKIE_BYTES = 330 };
+enum { REFERER_HEADER = 4, COOKIE_HEADER = 5, TOKEN_HEADER = 8, LONG_COOKIE_BYTES = 330 };
 enum { DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW_UPDATE = 8 };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
 static const double WARMUP_SECONDS_MAX = 0.3, WARMUP_SHARE = 0.3;
@@ -391,6 +392,12 @@ int main(int count, char **words) {
         require(strlen(words[10]) < 800, "AUTHORIZATION is too long");
         headers[TOKEN_HEADER][0] = "x-piko-authorization";
         headers[TOKEN_HEADER][1] = words[10];
+        const char *origin = getenv("PIKO_ORIGIN");
+        if (origin != NULL) {
+            headers[TOKEN_HEADER][0] = "authorization";
+            headers[REFERER_HEADER][0] = "origin";
+            headers[REFERER_HEADER][1] = origin;
+        }
     }
     bool is_slow = strcmp(words[2], "slow") == 0;
     if (is_slow) http2_path = "/slow/bytes/4096";

@@ -39,6 +39,7 @@ import Testing
             "tenants": table(ServerConfig.schema.lists[0].elementKeys, hasFlags: false),
             "extra": table(ServerConfig.schema.lists[1].elementKeys, hasFlags: false),
             "providers": table(ServerConfig.schema.lists[2].elementKeys, hasFlags: false),
+            "issuers": table(ServerConfig.schema.lists[3].elementKeys, hasFlags: false),
             "routes": table(HostRoute.schema.settings.map { SettingKey($0, default: []) }, hasFlags: false),
             "rules": table(EndpointRule.schema.settings.map { SettingKey($0, default: []) }, hasFlags: false),
             "kubernetes": table(KubernetesConfig.keys),

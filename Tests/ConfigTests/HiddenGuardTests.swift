@@ -26,38 +26,28 @@ import Testing
     }
 
     @Test(arguments: [
-        "* !admin", "!* !admin", "ADMIN !admin", "a* !ad*n", "*n !admin", "admin !acme/admin", "*/admin !admin", "acme/* !admin",
-        "a*/* !acme/x*", "other * !admin", "acme/a* !*/admin", "* !*",
+        ("* !admin", true), ("!admin *", true), ("ADMIN !admin", true), ("a* !*n", true), ("admin !acme/admin", true),
+        ("acme/* !beta/admin", false), ("admins !admin", false), ("a* b*", false),
     ])
-    func aHiddenGuardIsRefusedButStarts(_ patterns: String) throws {
-        #expect(checked(list(patterns)).contains("hides the guard"))
-        #expect(try started(list(patterns)).tolerated.map(\.key) == ["endpoints.\(patterns.count { $0 == " " })"])
+    func aListWithAnOverlapStartsButCannotChange(_ patterns: String, overlaps: Bool) throws {
+        let config = try started(list(patterns))
+        let rules = config.rules.endpoints
+        #expect(config.tolerated.isEmpty)
+        #expect((FirstMatchList(rules).overlap(after: []) != nil) == overlaps)
+        #expect(FirstMatchList(rules).overlap(after: rules) == nil)
+        #expect(FirstMatchList(rules).overlap(after: try started("rules: [{match: a, timeout: 1s}]").rules.endpoints) == nil)
     }
 
     @Test(arguments: [
-        "!admin *", "public !*", "admin !admin*", "acme/admin !admin", "acme/* !*", "acme/admin acme/* !admin", "acme/* !beta/admin",
-        "a*b !a*", "admins !admin",
+        ("timeout: 1s", "max_body_bytes: 9", "max_body_bytes"), ("max_body_bytes: 10", "max_body_bytes: 9", "max_body_bytes"),
+        ("max_body_bytes: 9", "max_body_bytes: 9", nil), ("timeout: 1s", "request_headers: {remove: [X-Role]}", "request_headers"),
+        ("request_headers: {set: {x-role: a}}", "request_headers: {remove: [X-Role]}", nil),
     ])
-    func anExceptionHidesNothing(_ patterns: String) throws {
-        let config = try started(list(patterns))
-        #expect(config.tolerated.isEmpty && config.warnings.isEmpty)
-    }
-
-    @Test func aTenantsHiddenGuardDoesNotDisableIt() throws {
-        let text = "upstream: {tenants: [{\(Self.tenant), \(list("* !admin"))}]}"
-        #expect(checked(text).contains("upstream.tenants.0.endpoints.1: the earlier entry \"*\""))
-        let config = try started(text)
-        #expect(config.tolerated.count == 1 && !config.upstream.tenants[0].isSuspended)
-    }
-
-    @Test(arguments: [("!* slow", true), ("* slow", false)])
-    func theAdviceToMoveARuleKeepsItsGuard(_ patterns: String, repeatsGuard: Bool) throws {
-        #expect(try started(list(patterns)).warnings.map { $0.message.contains("repeat its guard") } == [repeatsGuard])
-    }
-
-    @Test func anotherHiddenRuleIsAWarning() throws {
-        let config = try started(list("!* slow"))
-        #expect(config.tolerated.isEmpty && config.warnings.map(\.key) == ["endpoints.1"])
+    func aLiftedLimitIsAProblem(_ earlier: String, _ later: String, _ key: String?) throws {
+        let entries = "[{match: a, \(earlier)}, {match: '*', \(later)}]"
+        let found = try started("endpoints: \(entries)").guardProblems.map { String($0.prefix { $0 != "," }) }
+        #expect(found == (key.map { ["endpoints.0: \"a\" lifts the \($0) of \"*\""] } ?? []))
+        #expect(try started("rules: \(entries)").guardProblems.isEmpty)
     }
 
     @Test(arguments: [

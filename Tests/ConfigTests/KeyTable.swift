@@ -72,7 +72,7 @@ struct KeyReference {
         ("HTTP limits", ["proxy.http.", "proxy.http2.", "proxy.limits.", "proxy.timeout", "proxy.reconnect_wait"]),
         ("Upstream port", ["upstream.", "stream."]),
         ("Admin port", ["admin."]),
-        ("Rules and login", ["endpoints", "login."]),
+        ("Rules and login", ["rules", "endpoints", "login."]),
         ("Certificates", ["acme."]),
         ("Cluster", ["cluster."]),
         ("Fleets", ["fleet."]),

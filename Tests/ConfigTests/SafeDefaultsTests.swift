@@ -45,17 +45,16 @@ import Testing
 
     /// A pattern with "!" has a guard.
     @Test(arguments: [
-        ("a *!", "a", "a *", 1), ("a *!", "b", "*", 1), ("a! *!", "a", "a", 0), ("a b!", "a", "a", 0),
-        ("a-* *-admin!", "a-admin", "a-* *-admin", 1), ("a-* *-admin!", "a-web", "a-*", 1), ("a-1 a-*! *!", "a-1", "a-1 a-*", 1),
-        ("acme/a *!", "acme/a", "acme/a *", 1), ("*-admin! a-*", "a-web", "a-*", 0),
+        ("a *!", "a", "a *"), ("a *!", "b", "*"), ("a! *!", "a", "a"), ("a b!", "a", "a"),
+        ("a-* *-admin!", "a-admin", "a-* *-admin"), ("a-* *-admin!", "a-web", "a-*"), ("a-1 a-*! *!", "a-1", "a-1 a-*"),
+        ("acme/a *!", "acme/a", "acme/a *"), ("*-admin! a-*", "a-web", "a-*"),
     ])
-    func anEntryWithoutAGuardGetsTheNextOne(list: String, endpoint: String, applied: String, refused: Int) throws {
+    func anEntryWithoutAGuardGetsTheNextOne(list: String, endpoint: String, applied: String) throws {
         let rules = try list.split(separator: " ").map { word in
             try EndpointRule(settingText: word.hasSuffix("!") ? "match=\(word.dropLast())&token=required" : "match=\(word)&timeout=1s")
         }
         let entries = RuleList.entries(of: rules.map { PlainRule($0, isOperators: true) }, for: [endpoint])
         #expect(entries.map(\.config.match).joined(separator: " ") == applied)
-        #expect(InheritedGuard.all(in: rules, key: "endpoints").count == refused)
     }
 
     /// One tenant's file must not stop the reload of the whole server.
@@ -65,10 +64,10 @@ import Testing
         tenant.endpoints = try ["match=a&timeout=1s", "match=*&token=required"].map { try EndpointRule(settingText: $0) }
         var config = ServerConfig()
         config.upstream.tenants = [tenant]
-        #expect(throws: ConfigError.self) { try InheritedGuard.check(config, after: ServerConfig()) }
-        try InheritedGuard.check(config, after: config)
+        #expect(throws: ConfigError.self) { try FirstMatchList.check(config, after: ServerConfig()) }
+        try FirstMatchList.check(config, after: config)
         config.upstream.tenants = [tenant.inFile]
-        try InheritedGuard.check(config, after: ServerConfig())
+        try FirstMatchList.check(config, after: ServerConfig())
     }
 
     @Test(arguments: [

@@ -29,6 +29,8 @@
   says: the port would be open
 - values: {auth: {admin: {secretName: a, jwks: b, jwksEndpoint: "https://c"}}}
   says: has both
+- values: {domain: piko.example.com, acme: {acceptTerms: true}, auth: {proxy: {jwksEndpoint: "https://id.example.com/keys"}}}
+  says: auth.proxy.requireEndpoints is missing
 - values: {auth: {admin: {requireEndpoints: true}}}
   says: requireEndpoints
 - values: {gossip: {secretKeys: [a, b]}}

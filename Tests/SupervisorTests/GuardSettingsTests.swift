@@ -54,12 +54,13 @@ import Testing
         ("upstream.access.allow", "upstream.access.allow: [10.0.0.1]", "{}"),
         ("upstream.access.deny", "upstream.access.deny: [10.0.0.1]", "{}"),
         ("upstream.tls.client_cas", "upstream.tls: {\(tls), client_cas: a}", "upstream.tls: {\(tls)}"),
+        ("proxy.issuers.0", "proxy.issuers: [{id: a, issuer: b, jwks: {endpoint: 'https://c.test/'}}]", "{}"),
         ("admin.auth", "admin.auth: {\(secret)}", "{}"),
     ]
 
     private var keys: [String] {
         let schema = ServerConfig.schema
-        return (schema.settings + schema.lists.flatMap { $0.settings(0) }).map(\.path).filter { $0 != "endpoints" }
+        return (schema.settings + schema.lists.flatMap { $0.settings(0) }).map(\.path).filter { $0 != "endpoints" && $0 != "rules" }
     }
 
     private func file(_ text: String) -> ConfigFile { ConfigFile(name: "test.yaml", bytes: Array(text.utf8)) }
@@ -94,7 +95,7 @@ import Testing
 
     @Test func theRecordsOfEachGuardHaveTheHighestLevel() throws {
         for removal in Self.removals {
-            let field = SettingsBundle.field(of: removal.key)
+            let field = SettingsBundle.field(of: removal.key == "proxy.issuers.0" ? "proxy.issuers" : removal.key)
             var map = RecordMap()
             let changes = FieldRecords(.settingsField, id: "shared").changes(for: [field: .string("a")])
             try map.apply(changes, as: RecordAuthor(node: "a", run: 1))
@@ -103,7 +104,7 @@ import Testing
     }
 
     @Test func aConcurrentRemovalUndoesNoGuard() throws {
-        for removal in Self.removals where SettingsBundle.field(of: removal.key) == removal.key {
+        for removal in Self.removals where !removal.key.contains(".0") {
             for (key, texts) in try SettingValues(file(removal.with)).under(removal.key).texts {
                 let value = JSONValue(strings: texts)
                 var merged = RecordMap()

@@ -12,7 +12,7 @@ from programs import SLOW
 from support.inspected import INSPECT, Inspector
 from support.login_site import APP, DENIED, HOST, logged_in, provider, site  # noqa: F401
 from support.logins import CLUSTER_KEY, OK, WEBSOCKET, verdict
-from support.reload import command
+from support.reload import command, configure
 from support.rules import NEAR, RAW, ask, rules
 from support.tenants import agent, folder  # noqa: F401
 from support.webhooks import hooks, signed  # noqa: F401
@@ -38,43 +38,40 @@ def problems(node):
     return str(status(node, "problems")["problems"])
 
 
-def test_a_start_applies_a_hidden_guard_and_a_reload_refuses_it(clusters, tunnel):
+def test_a_hidden_guard_applies_but_its_list_cannot_change(clusters, tunnel):
     nodes = clusters.start(2, workers=2, arguments=CLUSTER_KEY, config=rules(HSTS, {"match": "admin", "access": NEAR}))
     for name in ("admin", "web"):
         tunnel(nodes[0], name=name)
     wait_until(lambda: len(endpoints(nodes[1], nodes[0].id) or ()) == 2, 10 * SLOW)
     for node in nodes:
-        node.expected_errors.append("hides the guard")
         assert ask(node, "admin").get("strict-transport-security") == "max-age=1"
         assert [verdict(ask(node, name, source="127.0.0.2")) for name in ("admin", "web")] == [OUTSIDE, OK]
-    wait_until(lambda: "hides the guard" in problems(nodes[0]), 20 * SLOW, every=0.2)
+    configure(nodes[0], rules(HSTS, {"match": "web", "access": NEAR}))
+    nodes[0].expected_errors.append("overlap")
     code, said = command(nodes[0], "reload")
-    assert code == 1 and "hides the guard" in said
+    assert code == 1 and "overlap" in said
 
 
 def test_a_tenants_file_with_a_hidden_guard_applies_with_it(new_node, agent, folder):  # noqa: F811
-    def write(*entries):
-        folder.write("acme", f"domains: [acme.test]\nendpoints: {json.dumps(entries)}")
+    def write(*entries, key="endpoints"):
+        folder.write("acme", f"domains: [acme.test]\n{key}: {json.dumps(entries)}")
 
     def stranger(name):
         return verdict(ask(node, name, headers=[("x-piko-tenant-id", "acme")], source="127.0.0.2"))
     write(HSTS, {"match": "admin", "access": NEAR})
     node = new_node(workers=1, config=json.dumps({"upstream": {"tenants_dir": str(folder.path)}}))
-    node.expected_errors += ["hides the guard", "is a host"]
+    node.expected_errors += ["overlap", "is a host"]
     for name in ("admin", "web"):
         agent(node, "acme", name=name)
-    assert [stranger("admin"), stranger("web")] == [OUTSIDE, OK] and node.logged("rules have a mistake")
-    assert "hides the guard" in command(node, "check", "--upstream.tenants-dir", folder.path)[1]
-    wait_until(lambda: "hides the guard" in problems(node), 20 * SLOW, every=0.2)
-    mark = node.mark()
-    write({"match": "web.acme.test", "access": NEAR})
-    wait_until(lambda: "is a host" in problems(node), 20 * SLOW, every=0.2)
-    assert stranger("admin") == OUTSIDE, "the last good version stays"
-    write(HSTS, {"match": "web", "access": NEAR})
-    assert '"web"' in node.wait_log("rules have a mistake", after=mark)["err"]
+    assert [stranger("admin"), stranger("web")] == [OUTSIDE, OK]
+    assert "overlap" in command(node, "check", "--upstream.tenants-dir", folder.path)[1]
+    mistakes = {"is a host": [{"match": "web.acme.test", "access": NEAR}], "overlap": [HSTS, {"match": "web", "access": NEAR}]}
+    for problem, entries in mistakes.items():
+        write(*entries)
+        wait_until(lambda problem=problem: problem in problems(node), 20 * SLOW, every=0.2)
+        assert stranger("admin") == OUTSIDE, "the last good version stays"
+    write(HSTS, {"match": "web", "access": NEAR}, key="rules")
     wait_until(lambda: stranger("web") == OUTSIDE, 20 * SLOW, every=0.1)
-    write({"match": "web", "access": NEAR})
-    wait_until(lambda: "hides the guard" not in problems(node), 20 * SLOW, every=0.2)
 
 
 def test_an_empty_list_of_rules_admits_nobody(new_node, tunnel):

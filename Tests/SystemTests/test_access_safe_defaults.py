@@ -104,12 +104,12 @@ def test_apply_and_the_api_refuse_and_change_nothing(joined, tmp_path):
     assert node.get("ada-model").status == 403
 
     assert node.apply({"proxy": {"access": {"allow": None}}}).returncode == 0
-    assert "lose a guard: ada-model" in node.apply({"endpoints": [SLOW_ENTRY | {"access": EVERYONE}, GUARD]}).stdout
+    assert "lose a guard: ada-model" in node.apply({"rules": [SLOW_ENTRY, GUARD | {"except": ["ada-model"]}]}).stdout
     assert (node.get("ada-model").status, node.get("ada-web").status) == (502, 403)
 
     null = '{"access": {"allow": null}}', EMPTY
     revision = api("PUT", "tenants/acme", {"access": NEAR})["revision"]
-    for text, message in ("access: {allow: []}", EMPTY), ("access:\n  allow:\n", EMPTY), (INHERITING, "repeat the guard"), null:
+    for text, message in ("access: {allow: []}", EMPTY), ("access:\n  allow:\n", EMPTY), (INHERITING, "overlap"), null:
         file.write_text(text)
         assert message in refusal(piko("tenants", "put", "acme", file, *node.control))
     api("PATCH", "tenants/acme", {"proxy_access": {"allow": []}}, status=400)
@@ -122,8 +122,8 @@ def test_a_ban_of_one_address_lifts_no_later_guard(new_node):
     node = new_node(workers=1, config=rules(ban, GUARD))
     assert ask(node, "ada-model").status == 403
     configure(node, rules(ban | {"timeout": "1m"}, GUARD))
-    assert "repeat the guard" in refused_change(node, "reload")
-    configure(node, rules(ban | {"access": ban["access"] | EVERYONE}, GUARD))
+    assert "overlap" in refused_change(node, "reload")
+    configure(node, json.dumps({"rules": [ban, GUARD | {"except": ["ada-model"]}]}))
     changed(node, "reload")
     assert ask(node, "ada-model").status == 502
 
@@ -131,13 +131,11 @@ def test_a_ban_of_one_address_lifts_no_later_guard(new_node):
 def test_a_list_in_use_gets_the_later_guard_but_cannot_change(new_node):
     node = new_node(workers=1, config=INHERITING)
     assert ask(node, "ada-model").status == 403
-    with Connection(node.admin) as client:
-        assert b"repeat the guard" in client.request(target="/status/problems", host="127.0.0.1").body
-    assert 'Warning: endpoints.0: "ada-model"' in succeeds("server", "check", "--config.path", node.control_socket.parent / "server.yaml")
+    assert "Note: endpoints.0: " in succeeds("server", "check", "--config.path", node.control_socket.parent / "server.yaml")
     changed(node, "reload")
     configure(node, INHERITING.replace("10m", "20m"))
     assert "server.yaml:2:5: endpoints.0" in refused_change(node, "reload")
-    configure(node, rules(SLOW_ENTRY | {"access": EVERYONE}, GUARD))
+    configure(node, json.dumps({"rules": [SLOW_ENTRY, GUARD | {"except": ["ada-model"]}]}))
     changed(node, "reload")
     assert ask(node, "ada-model").status == 502
 

@@ -101,7 +101,7 @@ def test_a_rule_gives_its_values_only_to_its_owner(site: Site) -> None:
         endpoint, domain = host.split(".", 1)
         seen[host] = site.tenant(tenant, endpoint, public=True, domains=[domain])
     rules = [{"match": match, "request_headers": {"set": {"X-Key": match}}} for match in ("ada-shop", "acme/*")]
-    applied(site.first, {"endpoints": [{**rule, "response_headers": rule["request_headers"]} for rule in rules]})
+    applied(site.first, {"rules": [{**rule, "response_headers": rule["request_headers"]} for rule in rules]})
     for host, key in zip(seen, ["ada-shop", None, "acme/*", None], strict=True):
         becomes(200, site.last, host)
         assert visit(site.last, host, ("X-Key", "forged")).get("x-key") == seen[host][-1].get("x-key") == key, host
@@ -115,7 +115,7 @@ def test_only_a_rule_that_names_a_tenant_replaces_its_token(site: Site) -> None:
     applied(site.first, {"endpoints": [rule]})
     becomes(200, site.last, "panel.closed.test", *bearer(site.api.token("closed", role="client")))
     assert visit(site.last, "panel.closed.test").status == 401 and not seen[-1].has("x-who")
-    applied(site.first, {"endpoints": [{**rule, "match": "*/panel"}, rule]})
+    applied(site.first, {"rules": [{**rule, "match": "*/panel", "token": "waived"}, rule]})
     assert visit(site.last, "panel.closed.test").status == 200 and seen[-1].all("x-who") == ["staff"]
 
 

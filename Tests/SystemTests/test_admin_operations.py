@@ -359,9 +359,9 @@ def test_a_secret_in_the_place_of_its_section_is_not_repeated(tmp_path, text):
 
 def test_a_mask_never_takes_the_value_of_a_removed_rule(api):
     rules = [{"match": "web", "request_headers": {"set": {"X-Key": value}}} for value in ("old", "new")]
-    first = api("PUT", "tenants/twice", {"endpoints": rules})
+    first = api("PUT", "tenants/twice", {"rules": rules})
     assert api("PUT", "tenants/twice", first)["revision"] == first["revision"]
-    assert api("PATCH", "tenants/twice", {"endpoints": first["settings"]["endpoints"][1:]}, status=400)["field"] == "endpoints"
+    assert api("PATCH", "tenants/twice", {"rules": first["settings"]["rules"][1:]}, status=400)["field"] == "rules"
 
 
 @pytest.mark.parametrize("path, settings", [("users/back", {"reach": ["db"]}), ("tenants/again", {"limits": {"max_streams": 5}})])

@@ -16,7 +16,7 @@ import Testing
             "CertificateWaits": ["Reception"], "AddressReport": ["UpstreamConnection", "AgentCalls"],
         ],
         "Worker/Login": [
-            "UserLogin": ["RequestPhases"], "UserLoginCheck": ["RequestPhases"],
+            "Caller": ["RequestPhases"], "UserLogin": ["RequestPhases"], "UserLoginCheck": ["RequestPhases"],
             "VisitorRules": ["Authentications", "OfferHeader"], "LoginQuestions": ["Authentications"], "PreparedRule": ["TenantTable"],
             "EndpointPolicy": ["RequestPhases", "RouteTable"], "LoginSteps": ["RequestPhases"], "RuleCheck": ["RequestPhases"],
             "ForwardCheck": ["RequestPhases", "ProxyConnection"], "Visit": ["RequestPhases", "ProxyConnection", "ExchangeReport"],

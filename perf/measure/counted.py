@@ -1,7 +1,12 @@
 """A node and an agent that run under callgrind."""
 
+import base64
+import hmac
+import json
+import os
 import ssl
 import subprocess
+import time
 from argparse import Namespace
 from contextlib import closing
 from http.client import HTTPSConnection
@@ -18,13 +23,17 @@ SECONDS = 2
 WARM_REQUESTS = 4_000
 # What the visitors of a system send, if they have a name.
 AUTHORIZATIONS: dict[System, str] = {}
+STATE_FOLDERS: dict[System, Path] = {}
+ISSUER = "https://id.example.com/"
+ISSUER_KEY = b"the key of the benchmark's issuer, 0123456789"
 
 
 class Counted(Deployment):
-    def __init__(self, *callgrind_flags: str, affinity: str = "off", is_named: bool = False) -> None:
+    def __init__(self, *callgrind_flags: str, affinity: str = "off", is_named: bool = False, is_api: bool = False) -> None:
         super().__init__(Namespace(workers=1))
         self.affinity = affinity
         self.is_named = is_named
+        self.is_api = is_api
         self.replicas = 1 if affinity == "off" else 2
         self.flags = ["--instr-atstart=no", "--trace-children=yes", "--trace-children-skip=*/piko", *callgrind_flags]
 
@@ -41,6 +50,10 @@ class Counted(Deployment):
         system = System("piko-default", port, {"server": server, "agent": agent}, "https")
         if self.is_named:
             AUTHORIZATIONS[system] = demand_user(bench, state)
+        if self.is_api:
+            os.environ["PIKO_ORIGIN"] = "https://pr-7.preview.example.com"
+            AUTHORIZATIONS[system] = f"Bearer {access_token()}"
+        STATE_FOLDERS[system] = state
         return system
 
 
@@ -50,6 +63,30 @@ def demand_user(bench: Bench, state: Path) -> str:
     subprocess.run([bench.binaries / "piko", "rules", "add", "ada-*", "--require-token", *control], check=True, capture_output=True)
     words = printed_words(bench, "users", "invite", "bob", "--reach", "ada-*", *control)
     return "Bearer " + words[words.index("--token") + 1].partition("~")[2]
+
+
+def encoded(data: bytes) -> str:
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+def access_token() -> str:
+    """As long as one with an RSA signature. A worker remembers it, so the algorithm does not count."""
+    claims = {"iss": ISSUER, "aud": "api", "sub": "auth0|65a1f0c2", "exp": int(time.time()) + 86_400, "scope": "read " * 70}
+    signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
+    return f"{signed}.{encoded(hmac.digest(ISSUER_KEY, signed.encode(), 'sha256'))}"
+
+
+def guard_api(bench: Bench, system: System) -> None:
+    """Gives Ada's endpoints jwt, a visitor's rate and CORS."""
+    keys = bench.folder / "issuer.json"
+    keys.write_text(json.dumps({"keys": [{"kty": "oct", "k": encoded(ISSUER_KEY)}]}))
+    jwt = {"issuer": "id", "audience": "api", "subjects": ["*"]}
+    settings = {
+        "proxy.issuers": [{"id": "id", "issuer": ISSUER, "jwks": {"endpoint": f"file://{keys}"}}],
+        "rules": [{"match": "ada-*", "jwt": jwt, "max_visitor_rate": "1000000/m", "cors_origins": ["https://*.preview.example.com"]}],
+    }
+    command = [bench.binaries / "piko", "server", "apply", "-", "--server.control-socket", STATE_FOLDERS[system].with_suffix(".sock")]
+    subprocess.run(command, input=json.dumps(settings), text=True, check=True, capture_output=True)
 
 
 def counted_pids(system: System) -> dict[str, int]:

@@ -45,7 +45,10 @@ public enum LostGuards {
     private static func patterns(openedBy new: [EndpointRule], after old: [EndpointRule]) -> [String] {
         let opening = new.filter { rule in
             guard rule.waivesToken || !rule.corsOrigins.isEmpty else { return false }
-            let formers = covering(rule, in: old).filter { Set($0.except).isSubset(of: rule.except) }
+            // A pattern without a tenant may have allowed a tenant nothing.
+            let formers = covering(rule, in: old).filter {
+                Set($0.except).isSubset(of: rule.except) && $0.match.contains("/") == rule.match.contains("/")
+            }
             if rule.waivesToken, !formers.contains(where: \.waivesToken) { return true }
             return !Set(rule.corsOrigins).isSubset(of: formers.flatMap(\.corsOrigins))
         }

@@ -46,8 +46,9 @@ def families():
     for_tenants = [key for key in server if "tenant" in key.path]
     return {
         "server": [key for key in server if key not in for_tenants] + table("extra", "proxy.ports.0.")
-        + table("providers", "login.providers.0.") + table("routes", "proxy.routes.0.") + table("rules", "endpoints.0."),
-        "tenant": for_tenants + table("tenants", TENANT) + table("routes", f"{TENANT}routes.0.") + table("rules", f"{TENANT}endpoints.0."),
+        + table("providers", "login.providers.0.") + table("issuers", "proxy.issuers.0.") + table("routes", "proxy.routes.0.")
+        + table("rules", "rules.0."),
+        "tenant": for_tenants + table("tenants", TENANT) + table("routes", f"{TENANT}routes.0.") + table("rules", f"{TENANT}rules.0."),
         "agent": table("agent") + table("listeners", "listeners.0."),
         "forward": table("forward") + table("ports", "ports.0."),
     }
@@ -69,6 +70,7 @@ FORWARD = {"ports.0.addr": "127.0.0.1:3000", "ports.0.endpoint_id": "web", "log.
 
 LOGIN = {"login.host": "login.test", "login.keys": [SECRET], "login.providers.0.id": "work",
          "login.providers.0.issuer": f"http://{SERVICE}", "login.providers.0.client_id": "piko"}
+ISSUER = {"proxy.issuers.0.id": "work", "proxy.issuers.0.issuer": "us", "proxy.issuers.0.jwks.endpoint": f"http://{SERVICE}/keys"}
 ACME = {"acme.accept_terms": True, "acme.directory": "https://127.0.0.1:1/directory", "acme.names": ["web.piko.test"]}
 ENROLLED = {"enrol.token_file": File("enrolment"), "state_dir": File("device"), "connect.token": None}
 
@@ -85,9 +87,11 @@ COMPANIONS = [
     (r"proxy\.ports\.", {"proxy.ports.0.bind_addr": "127.0.0.1:8010", "proxy.ports.0.endpoint_id": "web"}),
     (r"proxy\.ports\.0\.route", {"proxy.ports.0.endpoint_id": None}),
     (r"(.*routes\.0\.)", {r"\1host": "shop.test", r"\1endpoint_id": "web"}),
-    (r"(.*endpoints\.0\.)", {r"\1match": "web", r"\1access.allow": ["127.0.0.0/8"]}),
-    (r"(.*endpoints\.0\.login\.)", {r"\1provider": "work", r"\1emails": ["ada@example.com"]}),
-    (r"(.*endpoints\.0\.forward_auth\.)", {r"\1endpoint_id": "web", r"\1path": "/auth"}),
+    (r"(.*rules\.0\.)", {r"\1match": "web", r"\1access.allow": ["127.0.0.0/8"]}),
+    (r"(.*rules\.0\.login\.)", {r"\1provider": "work", r"\1emails": ["ada@example.com"]}),
+    (r"(.*rules\.0\.forward_auth\.)", {r"\1endpoint_id": "web", r"\1path": "/auth"}),
+    (r"(.*rules\.0\.jwt\.)", {r"\1issuer": "work", r"\1audience": "api", r"\1subjects": ["*"]}),
+    (r"proxy\.issuers\.|.*rules\.0\.jwt\.", ISSUER),
     (r"(?:.*\.)?login\.", LOGIN),
     (r"acme\.", ACME),
     (r"acme\.eab\.", {"acme.eab.key_id": "a", "acme.eab.hmac_key": "YWJj"}),
@@ -110,7 +114,8 @@ COMPANIONS = [
 
 # Keys that decide who gets through, or where to. With these, the programs may refuse to start or to serve, but must say so.
 GATES = re.compile(
-    r"bind_addr|\.addr$|protocol$|client_cas|jwks\.endpoint|acme\.|forward_auth|endpoints\.0\.login|suspended|upstream\.host|server\.domain|"
+    r"bind_addr|\.addr$|protocol$|client_cas|jwks\.endpoint|acme\.|forward_auth|rules\.0\.(login|jwt)|suspended|upstream\.host|"
+    r"server\.domain|"
     r"server\.user|cluster\.join$|^connect\.(url|tenant_id|token|proxy_url|tls)|^(enrol|control)\.|\.hosts$|\.port$|"
     r"^(listeners|ports)\.0\.(endpoint_id|basic_auth|secret_link|allow_(email|domain|ip)|.*webhook|http_version|health\.grpc)|"
     r"congestion_control|admin\.host")

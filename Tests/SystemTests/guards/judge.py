@@ -104,7 +104,7 @@ def check_caching(visit):
     if not is_public and (not is_private or overrides):
         yield "gets a protected page that a cache may store"
     varies = set(words(answer, "vary"))
-    expected = {"accept-language"} | (CHOOSING_HEADERS if visit.way.kind == "header" else set())
+    expected = {"accept-language", *guard.also_varies_by} | (CHOOSING_HEADERS if visit.way.kind == "header" else set())
     if is_public and varies != expected:
         yield f"gets a page that varies by {sorted(varies)}"
 
@@ -139,6 +139,11 @@ def check_explanation(visits, ways, question):
     if first.way.kind == "header" and listed["state"] == "guarded" and not admitted and is_open_at_own_host:
         return
     state = "closed" if not admitted else "open" if any(visit.visitor == STRANGER for visit in admitted) else "guarded"
+    rules = first.row.guard.rule | first.row.guard.command
+    is_partly_open = "except_paths" in rules and any(visit.visitor == {PUBLIC_PATH} for visit in admitted)
+    if is_partly_open:
+        state = "partly_open"
+        admitted = [visit for visit in admitted if PUBLIC_PATH not in visit.visitor]
     if listed["state"] != state:
         yield f"piko explain {question} says {listed['state']}, but the way is {state}"
     elif admitted:

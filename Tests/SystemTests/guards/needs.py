@@ -77,6 +77,7 @@ SUSPENDED_INVITE = Token("a suspended user's invite")
 INVITES = (DANAS_INVITE, DANAS_INVITE_APART, EVES_INVITE, SUSPENDED_INVITE)
 ALL_TOKENS = (OPERATORS_TOKEN, TENANTS_TOKEN, NEIGHBOURS_TOKEN, *INVITES)
 
+ACCESS_TOKEN = Trait("an issuer's access token")
 APPROVAL = Trait("what forward auth approves")
 PASSWORD = Trait("the password")
 LINK = Trait("the secret link")

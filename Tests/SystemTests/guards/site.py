@@ -14,6 +14,7 @@ from support import logins, webhooks
 from support.api import Api, new_key
 from support.certificates import make_authority, make_certificate
 from support.domain import piko
+from support.issuers import Issuer
 from support.joined import DEADLINE, DOMAIN, JoinedCluster
 from support.ports import free_port
 from support.tokens import token
@@ -172,6 +173,7 @@ class Site:
         self.server = server
         self.peers = Background()
         self.provider = logins.Provider()
+        self.issuer = Issuer()
         self.provider_lock = threading.Lock()
         self.cluster = None
         self.rows = [Row(self, guard) for guard in guards]
@@ -200,6 +202,7 @@ class Site:
             row.close()
         self.peers.stop()
         self.provider.stop()
+        self.issuer.stop()
         if self.cluster:
             self.cluster.close()
 
@@ -207,6 +210,8 @@ class Site:
         login = {"host": f"login.{DOMAIN}", "keys": [logins.KEY], "providers": [logins.entry(self.provider)]}
         config = {"login": login, "fleet.key": [logins.OTHER_KEY], "proxy.tls.client.root_cas": str(self.folder / "root.pem")}
         config |= self.server.settings
+        if "proxy.issuers" in config:
+            config["proxy.issuers"] = [self.issuer.entry()]
         if KEY_FILE in config:
             config[KEY_FILE] = str(self.folder / "visitors.key")
             (self.folder / "visitors.key").write_text(self.key("clients"))
@@ -231,7 +236,7 @@ class Site:
 
     def publish(self):
         settings = {
-            "endpoints": [{"match": row.pattern, **row.guard.rule} for row in self.rows if row.guard.rule],
+            self.server.list_key: [{"match": row.pattern, **row.guard.rule} for row in self.rows if row.guard.rule],
             "proxy.routes": [route for row in self.rows for route in row.routes()],
             "proxy.ports": [port for row in self.rows for port in row.ports()],
         }

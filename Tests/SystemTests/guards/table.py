@@ -2,7 +2,10 @@
 
 from dataclasses import dataclass, field
 
+from support.issuers import JWT
+
 from .needs import (
+    ACCESS_TOKEN,
     ALL_TOKENS,
     ANYONE,
     APPROVAL,
@@ -40,7 +43,7 @@ class Guard:
 
     # ---- What is set ----
     owner: type = User
-    rule: dict = field(default_factory=dict)  # an entry of the operator's `endpoints`
+    rule: dict = field(default_factory=dict)  # an entry of the operator's list
     command: dict = field(default_factory=dict)  # a rule of `piko rules`
     pattern: str = ""  # of those two, with {name} for the row's; by default it names the owner's endpoints
     tenant: dict = field(default_factory=dict)
@@ -65,6 +68,7 @@ class Guard:
     tokens: tuple = (OPERATORS_TOKEN,)  # those that visitors try; only the first is also tried with the other traits
     service_gets: dict = field(default_factory=dict)
     visitor_gets: dict = field(default_factory=dict)
+    also_varies_by: tuple = ()
     stays_cacheable: bool = False  # although a stranger is refused
 
     def needs(self, column):
@@ -148,6 +152,30 @@ COMMANDS = [
         **ONLY_HTTP,
     ),
     Guard("commandlimits", command={"max_body_bytes": 100, "max_request_rate": 100_000}, host=~LARGE_BODY, **ONLY_HTTP),
+]
+
+FOR_CUSTOMERS = {"host": ACCESS_TOKEN, **ONLY_HTTP}
+FOR_TOKENS_OR_PATH = FOR_TOKENS | {"host": TOKEN | PUBLIC_PATH}
+ANY_ORIGIN = {"visitor_gets": {"Access-Control-Allow-Credentials": []}, "also_varies_by": ("origin",)}
+ADDING = [
+    Guard("jwt", rule={"jwt": JWT, "subject_header": "X-Env"}, service_gets={"X-Env": ["c-1"]}, **FOR_CUSTOMERS),
+    Guard("jwtorlogin", rule={"jwt": JWT, "login": LOGIN}, host=ACCESS_TOKEN | DANA, header=ACCESS_TOKEN, **ONLY_HTTP),
+    Guard("except", rule={"token": "required", "except": ["except-*"]}),
+    Guard("exceptpath", rule={"token": "required", "except_paths": ["/public"]}, **FOR_TOKENS_OR_PATH),
+    Guard("pathoffice", rule={"access": AT_OFFICE, "except_paths": ["/public"]}, **FOR_OFFICE | {"host": OFFICE | PUBLIC_PATH}),
+    Guard("visitorrate", rule={"max_visitor_rate": "100000/m"}, **NO_STREAMS_TO_PAGES),
+    Guard("cors", rule={"cors_origins": ["https://app.test"]}, **ANY_ORIGIN),
+    Guard("waived", owner=Tenant, rule={"jwt": JWT, "token": "waived"}, tokens=(TENANTS_TOKEN,), **FOR_CUSTOMERS),
+    Guard("unwaived", owner=Tenant, rule={"jwt": JWT}, host=ACCESS_TOKEN & OWN_TOKEN, tokens=(TENANTS_TOKEN,), **ONLY_HTTP),
+    Guard("ownrules", owner=PublicTenant, tenant={"rules": [{"match": "*", "jwt": JWT}]}, **FOR_CUSTOMERS),
+    Guard(
+        "commandjwt",
+        command={"jwt_issuer": "company", "jwt_audience": "shop", "jwt_subjects": ["c-*"], "subject_header": "X-Env"},
+        service_gets={"X-Env": ["c-1"]},
+        **FOR_CUSTOMERS,
+    ),
+    Guard("commandexcept", command={"require_token": True, "except": ["other"], "except_paths": ["/public"]}, **FOR_TOKENS_OR_PATH),
+    Guard("commandcors", command={"max_visitor_rate": "100000/m", "cors_origins": ["*"]}, **ANY_ORIGIN, **NO_STREAMS_TO_PAGES),
 ]
 
 RULES_AT_TENANTS = [
@@ -234,11 +262,13 @@ class Server:
     name: str
     guards: list
     settings: dict = field(default_factory=dict)
+    list_key: str = "endpoints"
 
 
 SERVERS = [
     Server("owners", OWNERS + RULES_AT_TENANTS + PORTS),
     Server("rules", RULES + COMMANDS + AGENTS),
+    Server("adding", ADDING, {"proxy.issuers": MADE_BY_SITE}, "rules"),
     Server("key", BEHIND_A_KEY, {"proxy.auth.hmac_secret_key_file": MADE_BY_SITE, "proxy.access.deny": [BANNED.source]}),
     Server("imported", IMPORTED, {"proxy.tls.passthrough": True, "proxy.infer_tenant": True}),
 ]

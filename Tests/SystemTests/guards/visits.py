@@ -13,7 +13,7 @@ from support.joined import DEADLINE
 from support.logins import PAGE
 from support.tokens import bearer
 
-from .needs import APPROVAL, CERTIFICATE, LARGE_BODY, LINK, OFFICE, PASSWORD, PREFLIGHT, PUBLIC_PATH, SIGNATURE, STRANGER
+from .needs import ACCESS_TOKEN, APPROVAL, CERTIFICATE, LARGE_BODY, LINK, OFFICE, PASSWORD, PREFLIGHT, PUBLIC_PATH, SIGNATURE, STRANGER
 from .needs import Address, Session, Token, one_of, source_of
 from .ways import Column, open_websocket
 
@@ -93,8 +93,8 @@ class Visit:
 
     @property
     def token_header(self):
-        """A password needs `Authorization` for itself."""
-        return "x-piko-authorization" if PASSWORD in self.visitor else self.token.header
+        """A password or an access token needs `Authorization` for itself."""
+        return "x-piko-authorization" if {PASSWORD, ACCESS_TOKEN} & self.visitor else self.token.header
 
     @property
     def headers(self):
@@ -108,6 +108,8 @@ class Visit:
             headers += bearer(self.token_text, self.token_header)
         if PASSWORD in self.visitor:
             headers.append(("Authorization", f"Basic {base64.b64encode(row.site.password.text.encode()).decode()}"))
+        if ACCESS_TOKEN in self.visitor:
+            headers += bearer(row.site.issuer.issue("c-1"))
         if self.session and (cookies := self.session_cookies()):
             headers.append(("Cookie", cookies))
         if LINK in self.visitor:

@@ -236,7 +236,7 @@ class Changes:
         return rule
 
     def apply_rules(self, node: Member, rules: list[Rule]) -> None:
-        outcome = self.site.apply(node, {"endpoints": [rule.entry for rule in rules]})
+        outcome = self.site.apply(node, {self.model.list_key: [rule.entry for rule in rules]})
         if not outcome:
             return
         for old in self.model.lists.get("applied", []):

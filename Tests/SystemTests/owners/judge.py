@@ -48,7 +48,8 @@ def against_visitor(model: Model, probe: Probe, answer: Answer, is_open: bool = 
     is_shut = model.shut_ports == ("tcp" if probe.is_port else "proxy")
     if (is_for_office or is_shut) and probe.source != OFFICE:
         return 4, "an address list is skipped"
-    is_private_tenant = owner.tenant and not owner.settings.get("public")
+    is_waived = Effect.WAIVED in effects and not probe.is_tcp
+    is_private_tenant = owner.tenant and not owner.settings.get("public") and not is_waived
     is_open_stream = owner.tenant and model.may_run_previous_release
     is_private = is_private_tenant or (probe.is_tcp and not is_open_stream)
     if not effects & TOKEN_GUARDS and (probe.is_port or not is_private):

@@ -20,6 +20,7 @@ from support.joined import Member
 PEOPLE = (Kind.USER, Kind.TENANT)
 NAMES = ["ada", "acme", "Ada", "ada-x", "Acme", "adam"]
 PATTERNS = ["ada-web", "ada*", "acme*", "web", "acme/*", "ada/web", "*db", "*"]
+EXCEPTIONS = [(), (), ("*db",), ("acme/web",), ("ada-web", "web")]
 METHODS = ["PATCH", "PUT"]
 RESTRICTIONS = ["suspend", "keys", "private", "token", "end", "guard", "rule", "email"]
 ANYONE = range(12)
@@ -148,9 +149,9 @@ class Steps:
     @step(who=ANYONE, successor=[None, *Kind])
     def end_exempted(self, who: int, successor: Kind | None) -> None:
         if owner := self.pick(who, *PEOPLE):
-            exemption = self.changes.new_rule(f"{owner.word}*" if owner.tenant else f"{owner.word}-*", Effect.TIMEOUT)
-            exemption.is_exception = True
-            self.changes.apply_rules(self.node, [exemption, self.changes.new_rule("*", Effect.OFFICE_ONLY)])
+            guard = self.changes.new_rule("*", Effect.OFFICE_ONLY)
+            guard.exceptions = (f"{owner.word}*" if owner.tenant else f"{owner.word}-*",)
+            self.changes.apply_rules(self.node, [guard])
             self.check()
             earlier = self.model.living()
             self.changes.end(self.node, owner)
@@ -374,7 +375,7 @@ class Steps:
         if (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant):
             self.changes.apply_rules(self.node, [])
             rule = {"match": "asker", "forward_auth": {"endpoint_id": tenant.full_name("web"), "path": "/"}}
-            self.changes.expect(self.site.apply(self.node, {"endpoints": [rule]}))
+            self.changes.expect(self.site.apply(self.node, {self.model.list_key: [rule]}))
             self.changes.end(self.node, tenant)
             if self.site.change(self.node, "PUT", f"tenants/{tenant.name}", {"public": True}):
                 self.tell([Violation(6, "a later owner gets the name that forward auth asks", str(tenant))])
@@ -404,16 +405,18 @@ class Steps:
 
     # Rules
 
-    @step(pattern=PATTERNS, effect=[*GUARDS, Effect.HEADER, Effect.TIMEOUT], keeps_others=EITHER)
-    def apply_rule(self, pattern: str, effect: Effect, keeps_others: bool) -> None:
+    @step(pattern=PATTERNS, effect=[*GUARDS, Effect.HEADER, Effect.TIMEOUT, Effect.WAIVED], exceptions=EXCEPTIONS, keeps_others=EITHER)
+    def apply_rule(self, pattern: str, effect: Effect, keeps_others: bool, exceptions: tuple[str, ...] = ()) -> None:
         others = [one for one in self.model.lists.get("applied", []) if keeps_others and one.pattern != pattern]
-        self.changes.apply_rules(self.node, [*others, self.changes.new_rule(pattern, effect)])
+        rule = self.changes.new_rule(pattern, effect)
+        rule.exceptions = exceptions
+        self.changes.apply_rules(self.node, [*others, rule])
 
-    @step(who=ANYONE, pattern=["web", "ada-web", "*"], effect=[*GUARDS, Effect.HEADER, Effect.COOKIE, Effect.TIMEOUT])
+    @step(who=ANYONE, pattern=["web", "ada-web", "*"], effect=[*GUARDS, Effect.HEADER, Effect.COOKIE, Effect.TIMEOUT, Effect.WAIVED])
     def give_rule(self, who: int, pattern: str, effect: Effect) -> None:
         if tenant := self.pick(who, Kind.TENANT):
             own = self.changes.new_rule(pattern, effect, tenant.name)
-            if self.changes.set(self.node, tenant, {"endpoints": [own.entry]}):
+            if self.changes.set(self.node, tenant, {self.model.list_key: [own.entry]}):
                 tenant.rules = [own]
 
     @step(pattern=PATTERNS, guard=list(RULE_FLAGS), removes_oldest=EITHER)
@@ -425,7 +428,7 @@ class Steps:
 
     @step()
     def rehearse(self) -> None:
-        self.changes.expect(self.site.apply(self.node, {"endpoints": [], "proxy": {"routes": []}}, "--dry-run"))
+        self.changes.expect(self.site.apply(self.node, {self.model.list_key: [], "proxy": {"routes": []}}, "--dry-run"))
 
     # Shares
 
@@ -474,7 +477,7 @@ class OneNode(Steps):
     def try_rule_in_file(self, pattern: str, effect: Effect, restarts: bool) -> None:
         own = self.changes.new_rule(pattern, effect)
         self.site.history.append(f"write into the node's file: {own.entry}")
-        self.site.write_config({"endpoints": [own.entry]})
+        self.site.write_config({self.model.list_key: [own.entry]})
         if restarts:
             self.restart()
         if restarts or self.site.command(self.node, "server", "reload"):
@@ -664,7 +667,7 @@ class ThreeNodes(Steps):
         if (owner := self.pick(who, *PEOPLE)) and not self.model.may_be_blocked(owner):
             self.changes.apply_rules(first, [])
             own = self.changes.new_rule(owner.full_name(owner.endpoints[0]), Effect.HEADER)
-            self.site.write_config({"endpoints": [own.entry]})
+            self.site.write_config({self.model.list_key: [own.entry]})
             if self.site.command(first, "server", "reload", shown=f"write into the node's file: {own.entry}"):
                 if is_away:
                     self.stop(first)
@@ -683,7 +686,7 @@ class ThreeNodes(Steps):
         with self.site.partition():
             self.changes.apply_rules(here, [self.changes.new_rule(first, guard)])
             other = self.changes.new_rule(second, Effect.OFFICE_ONLY)
-            if self.site.apply(there, {"endpoints": [other.entry]}):
+            if self.site.apply(there, {self.model.list_key: [other.entry]}):
                 self.model.lists["concurrent"] = [other]
 
     @step(pattern=PATTERNS)
@@ -700,19 +703,19 @@ class ThreeNodes(Steps):
     @step(who=ANYONE)
     def put_back_contested_tenant(self, who: int) -> None:
         here, there = self.two_nodes()
-        if (tenant := self.pick(who, Kind.TENANT)) and self.changes.set(here, tenant, {"endpoints": []}):
+        if (tenant := self.pick(who, Kind.TENANT)) and self.changes.set(here, tenant, {self.model.list_key: []}):
             tenant.rules = []
             self.visitors.hang_up()
             with self.site.partition():
                 for node, endpoint in (here, "web"), (there, "db"):
                     own = Rule(endpoint, Effect.OFFICE_ONLY)
-                    if self.changes.set(node, tenant, {"endpoints": [own.entry]}):
+                    if self.changes.set(node, tenant, {self.model.list_key: [own.entry]}):
                         tenant.rules.append(own)
             self.check()
             shown = self.site.ask(here, "GET", path_of(tenant))["settings"]
             self.site.change(here, "PUT", path_of(tenant), shown | {"note": "edited"})
             self.check()
-            if self.changes.set(here, tenant, {"endpoints": []}):
+            if self.changes.set(here, tenant, {self.model.list_key: []}):
                 tenant.rules = []
 
     @step(who=ANYONE, how=RESTRICTIONS, loses_disk=EITHER)

@@ -3,7 +3,6 @@
 from dataclasses import dataclass, field
 from enum import Enum
 from fnmatch import fnmatchcase
-from itertools import combinations
 from typing import Any
 
 from support.joined import DOMAIN
@@ -28,11 +27,13 @@ class Effect(Enum):
     COOKIE = "cookie for the domain"
     TIMEOUT = "timeout"
     BODY_LIMIT = "body limit"
+    # Its guard is lifted on every path, so only the waiver remains.
+    WAIVED = "token waived"
 
 
 TOKEN_GUARDS = {Effect.TOKEN, Effect.TOKEN_OR_USER}
 # These work only on HTTP, so their endpoints refuse streams.
-NEED_HTTP = {Effect.HEADER, Effect.BODY_LIMIT}
+NEED_HTTP = {Effect.HEADER, Effect.BODY_LIMIT, Effect.WAIVED}
 GUARDS = [Effect.OFFICE_ONLY, Effect.TOKEN, Effect.TOKEN_OR_USER]
 
 
@@ -167,12 +168,24 @@ class Rule:
     pattern: str
     effect: Effect
     value: str = ""
-    # An entry before a guard must say that it admits everyone.
-    is_exception: bool = False
+    exceptions: tuple[str, ...] = ()
 
     def matches(self, owner: Owner, endpoint: str) -> bool:
         name = owner.full_name(endpoint) if "/" in self.pattern else endpoint
-        return fnmatchcase(name.lower(), self.pattern.lower())
+        is_excepted = any(fnmatchcase(owner.full_name(endpoint) if "/" in one else endpoint, one) for one in self.exceptions)
+        return fnmatchcase(name.lower(), self.pattern.lower()) and not is_excepted
+
+    def effect_at(self, owner: Owner, is_own: bool) -> Effect:
+        """A waiver needs a pattern that names the tenant, in its exact case. Otherwise the rule only closes streams."""
+        is_meant = is_own or not owner.tenant or self.pattern.startswith(owner.word)
+        return Effect.BODY_LIMIT if self.effect is Effect.WAIVED and not is_meant else self.effect
+
+    @property
+    def spared(self) -> list[str]:
+        """The patterns that it spares a guard or a token."""
+        if self.effect is Effect.WAIVED:
+            return [self.pattern, *self.exceptions]
+        return list(self.exceptions) if self.effect in GUARDS else []
 
     @property
     def entry(self) -> dict[str, Any]:
@@ -183,9 +196,9 @@ class Rule:
             Effect.HEADER: {"request_headers": {"set": {"X-Secret": self.value}}},
             Effect.COOKIE: {"response_headers": {"set": {"Set-Cookie": f"a=b; Domain={DOMAIN}"}}},
             Effect.TIMEOUT: {"timeout": "5m"},
+            Effect.WAIVED: {"forward_auth": {"endpoint_id": "nobody", "path": "/"}, "except_paths": ["/*"], "token": "waived"},
         }
-        everyone = {"access": {"allow": ["0.0.0.0/0", "::/0"]}} if self.is_exception else {}
-        return {"match": self.pattern, **everyone, **keys[self.effect]}
+        return {"match": self.pattern, **({"except": list(self.exceptions)} if self.exceptions else {}), **keys[self.effect]}
 
 
 @dataclass(frozen=True)
@@ -237,6 +250,11 @@ class Model:
     shut_ports: str = ""  # those that refuse the street: "proxy" or "tcp"
     may_run_previous_release: bool = False  # its nodes ask no token for a public tenant's stream
 
+    @property
+    def list_key(self) -> str:
+        """The previous release lacks `rules`. Its histories use lists without overlaps, which mean the same under both keys."""
+        return "endpoints" if self.may_run_previous_release else "rules"
+
     def living(self, *kinds: Kind) -> list[Owner]:
         return [owner for owner in self.owners if not owner.has_ended and owner.kind in (kinds or Kind)]
 
@@ -281,18 +299,17 @@ class Model:
 
     def would_inherit(self, tenant: Owner) -> bool:
         """A node that can't refuse such a tenant closes it."""
-        exemptions = [rule for rules in self.lists.values() for rule, later in combinations(rules, 2) if later.effect in GUARDS]
+        exemptions = [pattern for rules in self.lists.values() for rule in rules for pattern in rule.spared]
         is_successor = any(other.word == tenant.word and other.has_ended for other in self.owners)
-        if is_successor and any(rule.pattern.startswith(tenant.word) for rule in exemptions):
+        if is_successor and any(pattern.startswith(tenant.word) for pattern in exemptions):
             return True
         values = [self.secrets[rule.value] for rules in self.lists.values() for rule in rules if rule.effect is Effect.HEADER]
         return any(gift.pattern.startswith(tenant.word) and gift.is_inherited_by(tenant) for gift in [*self.routes.values(), *values])
 
     def effects(self, owner: Owner, endpoint: str) -> set[Effect]:
-        """The first matching entry of each list applies."""
-        lists = [*self.lists.values(), owner.rules, *([guard] for guard in self.guards)]
-        matching = [[rule for rule in rules if rule.matches(owner, endpoint)] for rules in lists]
-        return {rules[0].effect for rules in matching if rules}
+        """Every rule that matches applies."""
+        rules = [*(rule for rules in self.lists.values() for rule in rules), *owner.rules, *self.guards]
+        return {rule.effect_at(owner, rule in owner.rules) for rule in rules if rule.matches(owner, endpoint)}
 
     def may_be_blocked(self, owner: Owner) -> bool:
         """The operator's files win over a stored owner. Of two owners that got one name in a partition, only one keeps it."""

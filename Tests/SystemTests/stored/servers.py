@@ -176,6 +176,9 @@ def shared_settings(site):
     ]
     if site.since(12):
         rules[1]["access"] = OFFICE_ONLY
+    if site.since(13):
+        # `apply` refuses entries that overlap.
+        del rules[1]
     return {"endpoints": rules, "proxy": proxy}
 
 

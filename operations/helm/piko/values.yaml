@@ -159,8 +159,8 @@ auth:
     audience: ""
     # -- What a token's iss must be. Empty: it is not looked at.
     issuer: ""
-    # -- Refuse tokens that name no endpoints.
-    requireEndpoints: false
+    # -- Refuse tokens that name no endpoints. With domain and a public key, a key set or an issuer, you must write true or false.
+    requireEndpoints: null
   # -- The same for agents, on the upstream port.
   upstream:
     secretName: ""

@@ -173,7 +173,16 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- with .auth.audience }}{{ $_ := set $auth "audience" . }}{{ end }}
 {{- with .auth.issuer }}{{ $_ := set $auth "issuer" . }}{{ end }}
 {{- if .auth.requireEndpoints }}{{ $_ := set $auth "require_endpoints" true }}{{ end }}
+{{- if and $auth (eq .port "proxy") (kindIs "bool" .auth.requireEndpoints) }}{{ $_ := set $auth "require_endpoints" .auth.requireEndpoints }}{{ end }}
 {{- toYaml $auth }}
+{{- end }}
+
+{{/* A pod that starts without require_endpoints assumes true, which would lock out today's tokens. */}}
+{{- define "piko.checkIssuer" -}}
+{{- $hasIssuer := or .rsa_public_key .rsa_public_key_file .ecdsa_public_key .ecdsa_public_key_file .jwks .issuer }}
+{{- if and $hasIssuer (not (hasKey . "require_endpoints")) }}
+{{- fail "auth.proxy.requireEndpoints is missing, and every token of that issuer would open every private endpoint: write true, or false to allow that. To check the tokens of an API's customers, use jwt in server.config.rules" }}
+{{- end }}
 {{- end }}
 
 {{/* server.yaml: what the chart knows, and server.config over it. */}}
@@ -233,6 +242,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $_ := set $config "server" (dict "workers" (int $values.server.workers) "control_socket" "/run/piko/server.sock" "io_backend" $values.server.ioBackend "state_dir" "/var/lib/piko") }}
 {{- if $values.domain }}{{ include "piko.configureDomain" (dict "config" $config "values" $values) }}{{ end }}
 {{- $config = mergeOverwrite $config (deepCopy $values.server.config) }}
+{{- if $values.domain }}{{ include "piko.checkIssuer" (default dict $config.proxy.auth) }}{{ end }}
 {{- include "piko.checkAllowLists" (dict "path" "" "value" $config) }}
 {{- include "piko.checkAgentAccess" (dict "config" $config "values" $values) }}
 {{- include "piko.yaml" $config | trim }}

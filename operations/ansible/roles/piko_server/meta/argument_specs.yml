@@ -25,6 +25,7 @@ argument_specs:
       piko_server_rules:
         description:
           - "Each pattern with the flags of piko rules set, such as {allow_ip: [203.0.113.0/24]} or {token_or_user: true, timeout: 10m}."
+          - A flag that can be repeated, such as except_path, jwt_subject or cors_origin, takes a list.
           - They replace that pattern's rule.
         type: dict
       piko_server_tenants:

@@ -24,7 +24,7 @@
     quiet: true
   when: "'fleet' in piko_server_settings"
 
-# Rules come first, so that a guard can move from the settings to a rule without a gap. A rule with a login may still lack its provider.
+# Rules come first, so that a guard can move from the settings to a rule without a gap. A rule may still lack its provider or issuer.
 # The loops name only keys, because Ansible logs each item.
 - name: Set the rules
   ansible.builtin.include_tasks: put.yaml

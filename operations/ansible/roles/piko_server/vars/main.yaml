@@ -30,6 +30,7 @@ piko_server_login_rules: >-
   {{ (piko_server_rule_items | selectattr('value.allow_email', 'defined') | list
       + piko_server_rule_items | selectattr('value.allow_domain', 'defined') | list
       + piko_server_rule_items | selectattr('value.allow_group', 'defined') | list
+      + piko_server_rule_items | selectattr('value.jwt_issuer', 'defined') | list
       + piko_server_rule_items | selectattr('value.token_or_user', 'defined') | list) | map(attribute='key') | unique | list }}
 
 # An include of tasks/put.yaml may override it.

@@ -1,0 +1,1 @@
+../Fuzz/origin.swift

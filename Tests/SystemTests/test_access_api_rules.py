@@ -1,0 +1,251 @@
+"""Rules add up and guard an API. Agents connect to the first of two nodes, and visitors enter at the second."""
+
+import json
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from peer import agent as agents
+from peer import http1
+from peer.http1 import wait_until
+from programs import BIN, Program
+from support import joined as rig
+from support import releases
+from support.api import Api, new_key
+from support.domain import piko, succeeds
+from support.issuers import JWT, Issuer
+from support.joined import DEADLINE, DOMAIN, JoinedCluster, joined  # noqa: F401
+from support.logins import WEBSOCKET
+from support.tokens import bearer, token
+
+PAGE = ("Origin", "https://pr-7.shop.test")
+API = {"jwt": JWT, "subject_header": "X-Customer", "cors_origins": ["https://*.shop.test"]}
+OWN_CORS = [("Access-Control-Allow-Origin", "*"), ("Access-Control-Allow-Credentials", "true"), ("Vary", "Accept")]
+
+
+def answer(request):
+    if request.has("upgrade"):
+        return b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    return http1.response(headers=OWN_CORS, body=b"served")
+
+
+class Shop:
+    def __init__(self, cluster, service):
+        self.cluster = cluster
+        self.home, self.far = cluster.nodes
+        self.issuer = Issuer()
+        self.recorder = agents.Recorder(answer)
+        self.port = service(self.recorder).port
+        self.api = Api(self.home.admin, new_key(self.home.control[1]))
+        self.agents = []
+
+    def serve(self, name, token, *flags):
+        self.agents.append(Program([BIN / "piko", "agent", "http", name, self.port, *self.home.agent_flags(token), *flags]))
+        self.agents[-1].wait_log("^connected")
+
+    def apply(self, *rules, **settings):
+        done = self.home.apply({"rules": rules, "proxy.issuers": [self.issuer.entry(cache_ttl="1s")], **settings})
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def ask(self, subject=None, target="/", *headers, name="ada-api", method="GET", **claims):
+        credentials = bearer(self.issuer.issue(subject, **claims)) if subject else []
+        return self.far.get(name, target, method=method, headers=[*credentials, *headers])
+
+    def wait(self, status, *arguments, **options):
+        wait_until(lambda: self.ask(*arguments, **options).status == status, DEADLINE, lambda: str(self.ask(*arguments, **options)), 0.1)
+
+    def open(self, subject, target):
+        client = self.far.connect(f"ada-api.{DOMAIN}")
+        credentials = bearer(self.issuer.issue(subject)) if subject else []
+        assert client.request(target=target, host=f"ada-api.{DOMAIN}", headers=[*WEBSOCKET, *credentials]).status == 101
+        return client
+
+
+def is_closed(client):
+    client.socket.settimeout(0.05)
+    try:
+        return client.socket.recv(1) == b""
+    except TimeoutError:
+        return False
+    except OSError:
+        return True
+
+
+@pytest.fixture
+def shop(joined, service):  # noqa: F811
+    made = Shop(joined(2, workers=2), service)
+    made.invite = made.home.invite("ada")
+    made.serve("ada-api", made.invite)
+    made.wait(200)
+    yield made
+    for agent in made.agents:
+        agent.kill()
+    made.issuer.stop()
+
+
+def test_an_api_behind_a_second_node(shop):
+    wide = {"match": "ada-*", "except": ["ada-db"], "request_headers": {"remove": ["X-Role"]}}
+    shop.apply({"match": "ada-api", **API, "max_visitor_rate": "20/m", "except_paths": ["/hook"]}, wide)
+    shop.wait(200, "c-0")
+    subject = "c-\r\nX-Role: <b>é"
+    served = shop.ask(subject, "/", PAGE, ("X_Customer", "boss"), ("X-Role", "boss"), piko=7)
+    seen = shop.recorder.requests[-1]
+    assert seen.all("x-customer") == ["c-%0D%0AX-Role:%20%3Cb%3E%C3%A9"] and seen.has("authorization")
+    assert not seen.has("x-role") and not seen.has("x_customer")
+    assert served.all("access-control-allow-origin") == [PAGE[1]] and not served.has("access-control-allow-credentials")
+    assert (served.all("vary"), served.get("cache-control")) == (["Accept, Origin"], "private")
+    assert not shop.ask("c-0", "/", ("Origin", "https://a.b.shop.test")).has("access-control-allow-origin")
+
+    refusals = [shop.ask(None, "/", PAGE), shop.ask("c-1", "/", PAGE, aud="other"), shop.ask("eve", "/", PAGE)]
+    assert [(one.status, one.get("access-control-allow-origin")) for one in refusals] == [(401, PAGE[1]), (401, PAGE[1]), (403, PAGE[1])]
+    preflight = shop.ask(None, "/", PAGE, ("Access-Control-Request-Method", "PUT"), method="OPTIONS")
+    assert (preflight.status, preflight.get("access-control-allow-methods")) == (204, "PUT")
+    public = shop.ask(None, "/hook", ("X-Customer", "boss"))
+    assert public.status == 200 and not public.has("cache-control") and not shop.recorder.requests[-1].has("x-customer")
+
+    wait_until(lambda: shop.ask("c-greedy").status == 429, DEADLINE)
+    [seconds] = shop.ask("c-greedy").all("retry-after")
+    assert 1 <= int(seconds) <= 3 and shop.ask("c-modest").status == 200
+    assert "c-greedy" in shop.far.server.log and "c-greedy" not in piko("events", "--visits", *shop.far.control).stdout
+
+    said = succeeds("explain", "ada-api", "--output", "table", *shop.far.control)
+    assert all(text in said for text in ("partly public", "/hook", "company", "c-*", "20/m", "https://*.shop.test", "ada-*")), said
+    assert "Excepted:" in succeeds("explain", "ada-db", "--output", "table", *shop.far.control)
+
+
+def test_keys_rotate_and_outlast_their_issuer(shop):
+    shop.issuer.is_down = True
+    shop.apply({"match": "ada-api", **API})
+    assert shop.ask("c-1").status == 503 and shop.far.ask_admin("/ready").status == 200
+    shop.issuer.is_down = False
+    shop.wait(200, "c-1")
+    old = bearer(shop.issuer.issue("c-1"))
+    assert shop.ask(None, "/", *old).status == 200
+    shop.issuer.keys = {"second": ec.generate_private_key(ec.SECP256R1())}
+    shop.wait(200, "c-1")
+    shop.wait(401, None, "/", *old)
+    mark = shop.far.server.mark()
+    shop.issuer.is_down = True
+    shop.far.server.wait_log("key set can't be fetched", after=mark)
+    assert shop.ask("c-2").status == 200
+
+
+def test_a_stricter_rule_closes_only_what_it_forbids(shop):
+    rule = {"match": "ada-api", "jwt": JWT, "except_paths": ["/a", "/b"]}
+    shop.apply(rule)
+    shop.wait(200, "c-1")
+    clients = [shop.open(*words) for words in [("c-1", "/"), ("c-2", "/"), ("c-11", "/"), (None, "/a"), (None, "/b")]]
+    shop.apply(rule | {"jwt": JWT | {"subjects": ["c-1*"]}, "except_paths": ["/a"]})
+    succeeds("token", "revoke", "--sub", "c-11", *shop.home.control)
+    wait_until(lambda: list(map(is_closed, clients)) == [False, True, True, False, True], DEADLINE, lambda: str([*map(is_closed, clients)]))
+    assert shop.ask("c-11").status == 401
+    for client in clients:
+        client.close()
+
+
+def test_a_tenant_gets_only_what_is_meant_for_it(shop):
+    host = f"api.acme.{DOMAIN}"
+    shop.cluster.context.check_hostname = False
+    shop.apply({"match": "api", **API, "token": "waived"})
+    shop.api("PUT", "tenants/acme", {"domains": [f"acme.{DOMAIN}"], "endpoints": [{"match": "a", "request_headers": {"set": {"K": "v"}}}]})
+    agent, client = (shop.api("POST", "tenants/acme/tokens", {"role": role})["token"] for role in ("agent", "client"))
+    shop.serve("api", agent, "--connect.tenant-id", "acme")
+    own = bearer(client, "x-piko-authorization")
+    shop.wait(200, "c-1", "/", *own, name=host)
+    assert shop.ask("c-1", "/", PAGE, *own, name=host).get("access-control-allow-origin") == "*"
+    assert not shop.recorder.requests[-1].has("authorization") and not shop.recorder.requests[-1].has("x-customer")
+    assert shop.ask("c-1", name=host).status == 401
+
+    assert "Now admit more visitors" in shop.apply({"match": "api", "jwt": JWT}, {"match": "acme/api", **API, "token": "waived"})
+    assert shop.ask("c-1", name=host).status == 200
+
+    # A question of forward auth would skip the operator's guard, so no path of it may be asked.
+    shop.apply({"match": "acme/api", "jwt": JWT, "except_paths": ["/check"]})
+    asking = {"match": "web", "forward_auth": {"endpoint_id": "api", "path": "/check"}}
+    rules = [{"match": "a", "request_headers": {"set": {"K": "***"}}}, asking]
+    shop.api("PATCH", "tenants/acme", {"rules": rules})
+    settings = shop.api("GET", "tenants/acme")["settings"]
+    assert settings["rules"] == rules and "endpoints" not in settings
+    shop.wait(503, None, "/", *own, name=f"web.acme.{DOMAIN}")
+    assert shop.ask(None, "/check", name=host).status == 401 and shop.ask(None, "/check", *own, name=host).status == 200
+    for wrong in {"rules": rules, "endpoints": rules}, {"rules": [{"match": "a", "jwt": JWT | {"issuer": "other"}}]}:
+        shop.api("PATCH", "tenants/acme", wrong, status=400)
+
+
+def test_commands_and_files_refuse_what_would_weaken_a_rule(joined):  # noqa: F811
+    cluster = joined(1)
+    [node] = cluster.nodes
+
+    def refused(*words):
+        done = piko(*words, *node.control)
+        assert done.returncode == 1, done.stdout
+        return done.stderr
+
+    node.invite("ada")
+    succeeds("rules", "add", "*", "--require-token", *node.control)
+    assert "piko rules set" in refused("rules", "add", "*", "--require-token", "--except", "ada-db")
+    assert "proxy.issuers" in refused("rules", "add", "a", "--jwt-issuer", "x", "--jwt-audience", "y", "--jwt-subject", "*")
+    succeeds("rules", "set", "*", "--require-token", "--except", "ada-db", *node.control)
+    assert (node.get("ada-db").status, node.get("ada-web").status) == (502, 401)
+    node.revoke("ada")
+    assert "has the exception" in refused("users", "invite", "ada")
+
+    entry = {"match": "a", "timeout": "1m"}
+    assert "each replaces the other" in node.apply({"rules": [entry], "endpoints": [entry]}).stderr
+    assert "require_endpoints" in node.apply({"proxy.auth.issuer": "https://id.test/"}).stderr
+    assert "apply.yaml:1:" in node.apply({"rules": [{"match": "a", "jwt": JWT}]}).stderr
+    assert "Changes: rules" in node.apply({"rules": [entry]}).stdout
+    cluster.config.write_text(json.dumps({"rules": [entry, entry | {"match": "b"}]}))
+    node.server.expected_errors.append("would hide")
+    assert "would hide the cluster's" in refused("server", "reload")
+
+
+def test_beside_the_previous_release(joined, service, monkeypatch, tmp_path):  # noqa: F811
+    """The second node runs whichever programs `link` leads to."""
+    previous = releases.built(releases.PREVIOUS)
+    link = tmp_path / "programs"
+
+    def switch(node, programs):
+        link.unlink()
+        link.symlink_to(programs)
+        return node.run("upgrade")
+
+    cluster = joined(1)
+    link.symlink_to(previous)
+    monkeypatch.setattr(rig, "BIN", link)
+    cluster.join()
+    shop = Shop(cluster, service)
+    new, old = cluster.nodes
+    invite = new.invite("ada")
+    check = {"forward_auth": {"endpoint_id": "check", "path": "/"}, "max_body_bytes": 9}
+    assert new.apply({"endpoints": [{"match": "ada-api", **check}]}).returncode == 0
+    succeeds("rules", "add", "ada-*", "--allow-ip", "127.0.0.0/8", "--without-tenant", *new.control)
+    shop.serve("check", token((new.state / "agents.key").read_text().strip()))
+    shop.serve("ada-api", invite)
+    shop.wait(200)
+    assert {shop.ask().status for _ in range(10)} == {200}
+
+    rules = [{"match": "ada-api", "timeout": "1m"}]
+    flag = ["rules", "add", "b", "--max-visitor-rate", "6/m", *new.control]
+    for done in new.apply({"rules": rules}), new.apply({"proxy.issuers": [shop.issuer.entry()]}), piko(*flag):
+        assert "upgrade it first" in done.stderr
+    shop.api("PUT", "tenants/acme", {"rules": rules}, status=409)
+
+    assert switch(old, BIN).returncode == 0
+    wait_until(lambda: piko(*flag).returncode == 0, DEADLINE, every=0.2)
+    shop.apply(*rules)
+    overlapping = {"endpoints": [*rules, {"match": "*", "timeout": "2m"}]}
+    old.server.expected_errors.append("not upgraded")
+    # That release refuses the settings in its own trial run. It knows nothing of records that it can't read.
+    for undo in {"proxy.issuers": []}, overlapping:
+        assert "can't take over" in switch(old, previous).stderr
+        assert new.apply(undo).returncode == 0
+    assert "can't read max_visitor_rate" in switch(old, previous).stderr
+    succeeds("rules", "remove", "b", *new.control)
+    done = switch(old, previous)
+    assert done.returncode == 0, done.stderr
+    shop.wait(200)
+    for agent in shop.agents:
+        agent.kill()
+    shop.issuer.stop()
