@@ -26,7 +26,9 @@ struct TunnelExposure {
         facts.standsIn = proxy.hosts.routes(withStandIn: endpoint).map { ($0, visitors.rules(of: $0.main)) }
         facts.tenant = proxy.authentications.tenants.named(NameSearch.tenant(endpoint.name))?.visitorAccess
         facts.rules = visitors.rules(of: endpoint.name)
-        entries = Exposure(facts, proxy: proxy.config, owners: proxy.hosts.places.map, providers: visitors.providers).all
+        let owners = proxy.hosts.places.map
+        let issuers = Array(visitors.issuers.keys)
+        entries = Exposure(facts, proxy: proxy.config, owners: owners, providers: visitors.providers, issuers: issuers).all
     }
 
     func members(of tunnel: Tunnel) -> [JSONMember] {
