@@ -178,9 +178,11 @@ struct RequestPhases {
         if let userLogin { return .user(userLogin.user) }
         if permission?.isInvite == true, let name = permission?.identity.subject { return .user(name) }
         if origin.needsAdmission, let visitor = visit?.visitor { return .login(visitor.name) }
-        guard let holder = permission?.identity.subject, !holder.isEmpty else { return nil }
-        return .token(holder)
+        return permission.flatMap { Principal(token: $0.identity) }
     }
+
+    /// Names the user of a request that is refused for lack of reach. Call it only once the refusal is final.
+    mutating func nameRefusedUser(_ invite: TokenPermission) { permission = invite }
 
     /// The endpoint whose traffic this is. The node that sent a request counts it.
     var countedEndpoint: Endpoint? { origin.isNode ? nil : target.endpoint }
