@@ -152,7 +152,7 @@ enum ControlCommand {
 
     /// Names the account that runs this command, for the audit log.
     static var author: [JSONMember] {
-        let names = ["SUDO_USER", "USER"].compactMap { ProgramEnvironment.variables[$0] }.filter { !$0.isEmpty }
+        let names = (ServiceCommands.callerVariables + ["USER"]).compactMap { ProgramEnvironment.variables[$0] }.filter { !$0.isEmpty }
         return names.prefix(1).map { JSONMember("author", .string($0)) }
     }
 

@@ -11,11 +11,15 @@ enum StatusCSV {
         case .array(let elements):
             guard case .object? = elements.first else { return "" }
             let rows = elements.map { isFlat($0) ? $0 : JSONValue.object(flattened($0)) }
-            let names = columns(rows)
-            return line(names.map(field)) + rows.map { row in line(values(names, of: row).map(cell)) }.joined()
+            return lines(of: rows, columns: columns(rows), withHeader: true)
         case .object: return line(["name", "value"]) + flattened(value).map { line([field($0.name), cell($0.value)]) }.joined()
         default: return line([cell(value)])
         }
+    }
+
+    /// For rows without nested members.
+    static func lines(of rows: [JSONValue], columns names: [String], withHeader: Bool) -> String {
+        (withHeader ? line(names.map(field)) : "") + rows.map { row in line(values(names, of: row).map(cell)) }.joined()
     }
 
     /// The list that a command is about, if its answer wraps that list in an object.

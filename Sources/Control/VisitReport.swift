@@ -4,7 +4,7 @@ import PikoBase
 
 /// A visitor has used an endpoint from an address, between two times.
 public struct VisitReport: Equatable, Sendable {
-    /// "user NAME", "login ADDRESS" or "token HOLDER".
+    /// "user NAME", "login ADDRESS", "token HOLDER" or "refused NAME".
     public let visitor: String
     public let endpoint: String
     public let address: String
@@ -13,6 +13,8 @@ public struct VisitReport: Equatable, Sendable {
     public var last: UInt64
 
     public static let userPrefix = "user "
+    /// For a user who has asked for an endpoint without reach to it.
+    public static let refusedPrefix = "refused "
     private static let visitorBytesMax = 160
     private static let endpointBytesMax = 512
     private static let addressBytesMax = 48

@@ -107,9 +107,7 @@ public final class TLSContext {
         portName = ""
         if let certificate { try use(ParsedCertificate(certificate)) }
         switch trust {
-        case .system:
-            var fault = ctls_fault()
-            if unsafe !ctls_context_trust_system(core, &fault) { throw Self.error(fault) }
+        case .system: try trustSystem()
         case .authorities(let bytes): try self.trust(bytes)
         case .checkedAuthorities(let bytes):
             var fault = ctls_fault()
@@ -119,6 +117,12 @@ public final class TLSContext {
     }
 
     deinit { unsafe ctls_context_free(core) }
+
+    /// Adds the system's authorities to those that a client trusts.
+    package func trustSystem() throws(TLSError) {
+        var fault = ctls_fault()
+        if unsafe !ctls_context_trust_system(core, &fault) { throw Self.error(fault) }
+    }
 
     /// From now on tickets are made with the first of the keys, and opened with any. No key: there are no tickets.
     public func setTicketKeys(_ keys: [SecretBytes]) {

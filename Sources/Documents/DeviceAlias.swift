@@ -1,5 +1,6 @@
 // The name that an operator gives a device.
 
+import PikoJSON
 import PikoText
 
 package struct DeviceAlias: RequestDocument {
@@ -27,6 +28,20 @@ package struct DeviceAlias: RequestDocument {
     private static func isWellFormed(_ text: String) -> Bool {
         guard lengths.contains(text.utf8.count), !text.hasPrefix("-"), !text.hasSuffix("-") else { return false }
         return text == text.lowercased() && text.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-") }
+    }
+}
+
+package struct AliasList: Document {
+    private var aliases = Labels()
+
+    package init() {}
+
+    package init(aliases: [String: String]) {
+        self.aliases.json = .object(aliases.sorted { $0.key < $1.key }.map { JSONMember($0.key, .string($0.value)) })
+    }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("aliases", &aliases, "By device. At a tenant, both names start with TENANT/.")
     }
 }
 

@@ -100,6 +100,8 @@ package struct DeviceView: Document {
         isRevoked = before.isRevoked ?? other.isRevoked
         alias = alias ?? before.alias ?? other.alias
         guard before.isOnline, other.isOnline else { return }
+        // Two commands must meet at one node, which then decides between their orders.
+        node = [before, other].filter { !$0.instances.isEmpty }.map(\.node).min() ?? node
         instances = Set(before.instances + other.instances).sorted()
         endpoints = Set(before.endpoints + other.endpoints).sorted()
     }
@@ -159,10 +161,12 @@ package struct DeviceOrder: RequestDocument {
 
 package struct DeviceOrderAnswer: Document {
     package var reached: [String] = []
+    package var replaced: [String] = []
 
     package init() {}
 
     package mutating func map(_ fields: inout Fields) {
         fields.map("reached", &reached, "The devices that were sent the order. Each reports its result later.")
+        fields.map("replaced", &replaced, "The devices that were not, because they have had a later update or revert.")
     }
 }

@@ -47,6 +47,7 @@ package struct EventPage: Document {
     package var items: [EventDocument] = []
     package var next: String?
     package var missingNodes: [String] = []
+    package var searched: HistorySubject?
     package var current: [EventDocument] = []
     package var watched: [Period] = []
     package var unwatched: [Period] = []
@@ -57,6 +58,7 @@ package struct EventPage: Document {
         fields.map("items", &items, "The latest first.")
         fields.map("next", &next, "Pass it as after for the next page. Null on the last page.")
         fields.map("missing_nodes", &missingNodes, "The nodes that did not answer.")
+        fields.optional("searched", &searched, "What subject was taken for.")
         fields.map("current", &current, "If the subject is an endpoint: the events that still hold, however old they are.")
         fields.map("watched", &watched, "When at least one of the answering nodes was running, and not cut off.")
         fields.map("unwatched", &unwatched, "The gaps between those times, and after the last one.")

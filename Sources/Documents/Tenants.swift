@@ -76,6 +76,7 @@ package struct TenantSummary: ChangeAnswer {
     package var created: DateTime?
     package var revision = ""
     package var settings: TenantSettings?
+    package var reachedBy: [ReachDocument]?
     package var omitted: [String]?
     package var receipt = Receipt()
 
@@ -96,6 +97,7 @@ package struct TenantSummary: ChangeAnswer {
         fields.map("created", &created)
         fields.map("revision", &revision, "The ETag without its quotes.")
         fields.optional("settings", &settings, "With masked secrets. Only for admin keys, and not in lists.")
+        fields.optional("reached_by", &reachedBy, "The users who may reach it now, if any. Only from getTenant, and at most 1000 items.")
         fields.optional("omitted", &omitted, "Only in a dry run: the guards that would go because the settings leave them out.")
         receipt.map(&fields)
     }

@@ -18,6 +18,10 @@ package struct UserChange: RequestDocument, Equatable, Sendable {
     package var isSuspended: Bool?
     /// Whether the lists are added to the user's. Otherwise they replace them.
     package var adds = false
+    /// If set, `reach` is added until that second since 1970.
+    package var reachEnd: UInt64?
+    /// Whether `reach` also replaces the items that have an end.
+    package var replacesTimedReach = false
 
     package static let endpointLimits = 1...65_536
 
@@ -70,6 +74,37 @@ package struct UserChange: RequestDocument, Equatable, Sendable {
     package func applying(_ change: UserChange) -> UserChange { UserChange(json.updating(change.json.allMembers)) }
 }
 
+/// Reach for a limited time.
+package struct ReachRequest: RequestDocument {
+    package var reach: [String] = []
+    package var seconds = 0
+
+    package static let secondsMax = 365 * 86_400
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("reach", &reach, "The endpoints to add, written as in a user's reach.")
+        fields.map("expires_in", &seconds, limits: .range(1...Self.secondsMax), "Seconds until the reach ends and its connections close.")
+        fields.require(!reach.isEmpty, field: "reach", "is empty; name an endpoint")
+    }
+}
+
+/// One item of a user's reach.
+package struct ReachDocument: Document {
+    package var user: String?
+    package var reach = ""
+    package var expires: DateTime?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.optional("user", &user, "Only in a tenant's list.")
+        fields.map("reach", &reach)
+        fields.map("expires", &expires, "When it ends. In a tenant's list, that may be the end of the user's last invite.")
+    }
+}
+
 /// The settings of a user who may get an invite.
 package struct UserSettings: RequestDocument {
     package var change = UserChange()
@@ -112,6 +147,7 @@ package struct UserDocument: ChangeAnswer {
     }
 
     package var stored = Stored()
+    package var timedReach: [ReachDocument]?
     package var state = State.offline
     package var problem: String?
     package var online: [String] = []
@@ -127,7 +163,8 @@ package struct UserDocument: ChangeAnswer {
 
     package mutating func map(_ fields: inout Fields) {
         stored.map(&fields)
-        fields.map("state", &state)
+        fields.optional("timed_reach", &timedReach, "Further reach that ends at a set time. The revision does not cover it.")
+        fields.map("state", &state, "A user is online while it serves an endpoint or has an open visit.")
         fields.map("problem", &problem, "Why the user is blocked.")
         fields.map("online", &online, "The endpoints that have an agent now.")
         fields.map("created", &created)

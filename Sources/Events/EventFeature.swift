@@ -22,6 +22,7 @@ package final class EventFeature: NodeFeature, OperationSource {
     private let parts: any FeatureParts
     private let conditions: ConditionTable
     private let facts: NodeEndpointDirectory
+    private let resolver: SubjectResolver
     private let store: EventStore
     private let visits: VisitHistory
     private let peers: EventExchange
@@ -62,12 +63,17 @@ package final class EventFeature: NodeFeature, OperationSource {
     private static let sharedPerStep = 400
     private static let samplesMax = 4_096
 
-    package init(_ parts: any FeatureParts, owners: any FeatureOwners, traffic: TrafficRegion?, inquiries: Inquiries) {
+    /// `findDevices` gives the keys of the devices with a name or alias.
+    package init(
+        _ parts: any FeatureParts, owners: any FeatureOwners, traffic: TrafficRegion?, inquiries: Inquiries,
+        findDevices: @escaping (_ name: String, _ done: @escaping ([String]) -> Void) -> Void
+    ) {
         self.parts = parts
+        resolver = SubjectResolver(parts: parts, owners: owners, findDevices: findDevices)
         conditions = ConditionTable()
         facts = NodeEndpointDirectory(parts, owners: owners)
         store = EventStore(.events, in: parts.state)
-        visits = VisitHistory(parts, events: store) { name in parts.config.upstream.tenants.contains { $0.id == name } }
+        visits = VisitHistory(parts, events: store)
         peers = EventExchange(parts, conditions: conditions)
         reporter = EventReporter(parts, traffic: traffic, inquiries: inquiries, peers: peers)
         outages = OutageWatch(conditions, facts: facts)
@@ -100,8 +106,8 @@ package final class EventFeature: NodeFeature, OperationSource {
         }
         parts.audited = { [unowned self] entry, caller in
             let event = EventDocument(entry, by: caller, node: parts.nodeID, at: .now, number: Random.number())
-            keep(EventLines.line(event, share: EventShare.audit))
-            peers.release()
+            keep(EventLines.line(event, share: entry.takesOwnersRoom ? facts.share(of: entry.subject) : EventShare.audit))
+            if !entry.takesOwnersRoom { peers.release() }
             stepSoon()
         }
     }
@@ -198,14 +204,18 @@ package final class EventFeature: NodeFeature, OperationSource {
         return sender.isSending ? .brief : nil
     }
 
+    /// Whether another node is still fetching this node's history.
+    package var isBeingFetched: Bool { visits.readers.isAnyoneFetching }
+
     // MARK: Reports
 
     package var operations: [Operation] {
-        let source = EventOperations(parts, store: store, conditions: conditions, sender: sender) { [unowned self] in
+        let source = EventOperations(resolver, store: store, conditions: conditions, sender: sender, readers: visits.readers) {
+            [unowned self] in
             noteWatching()
             return watched
         }
-        return source.operations + visits.operations
+        return source.operations + visits.operations(resolver)
     }
 
     package var problems: [Problem] {

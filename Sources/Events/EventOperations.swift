@@ -10,20 +10,23 @@ import PikoText
 /// A node answers with a line of its watched times, and then the stored lines.
 struct EventOperations: OperationSource {
     private let parts: any FeatureParts
+    private let resolver: SubjectResolver
     private let conditions: ConditionTable
     private let sender: WebhookSender
 
     static let service = "events"
 
     init(
-        _ parts: any FeatureParts, store: EventStore, conditions: ConditionTable, sender: WebhookSender,
+        _ resolver: SubjectResolver, store: EventStore, conditions: ConditionTable, sender: WebhookSender, readers: HistoryReaders,
         watched: @escaping () -> WatchedTime
     ) {
-        self.parts = parts
+        parts = resolver.parts
+        self.resolver = resolver
         self.conditions = conditions
         self.sender = sender
-        parts.calls.serve(Self.service) { request, _, reply in
-            let isAsked = store.find(EventQuestion(JSONValue(document: request) ?? .null)) { found in
+        parts.calls.serve(Self.service) { request, node, reply in
+            let question = EventQuestion(JSONValue(document: request) ?? .null)
+            let isAsked = readers.find(question, in: store, of: Self.service, for: node) { found in
                 reply(watched().json.documentBytes + [CheckedLine.newline] + found.bytes)
             }
             if !isAsked { reply([]) }
@@ -34,15 +37,15 @@ struct EventOperations: OperationSource {
         [
             Operation(
                 "listEvents", .get("events"),
-                parameters: HistoryQuery.parameters(subject: "A tenant, user, fleet, device, endpoint or node."),
+                parameters: HistoryRequest.parameters(subject: "A tenant, user, fleet, device, endpoint or node."),
                 "List the last 30 days of outages and problems. With an admin key, also changes.", run: list),
             Operation("testWebhook", .post("events/test"), for: .admin, "Send a test message to events.url.", run: sender.test),
         ]
     }
 
     private func list(_ call: Call<NoInput, EventPage>) throws {
-        let query = try HistoryQuery(call, parts)
-        query.ask(Self.service, for: call) { page($0, about: query.question.subject) }
+        let request = try HistoryRequest(call, for: .events)
+        HistoryQuery.run(request, resolver, for: call) { page($0, about: request.name) }
     }
 
     private func page(_ result: HistoryQuery.Result, about subject: String) -> EventPage {
@@ -53,12 +56,14 @@ struct EventOperations: OperationSource {
         for index in page.items.indices { page.items[index].alias = parts.aliases.aliasName(of: page.items[index].subject) }
         page.next = result.next
         page.missingNodes = result.missingNodes
+        page.searched = result.searched
         page.watched = watched.periods
         page.unwatched = watched.gaps(until: .now)
         for topic in [Condition.Topic.outage, .failing, .slow] {
             let key = Condition.Key(topic, subject)
             if let condition = conditions[key], condition.isOpen || topic == .outage { page.current.append(condition.event(key)) }
         }
+        if !page.current.isEmpty { page.searched?.isKnown = true }
         return page
     }
 }

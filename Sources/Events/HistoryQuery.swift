@@ -1,4 +1,4 @@
-// A request for a page of events or visits: reads its parameters, asks all nodes, and merges their lines.
+// Answers a request for a page of events or visits: finds the meaning of its name, asks all nodes, and merges their lines.
 
 import PikoControl
 import PikoDocuments
@@ -7,7 +7,8 @@ import PikoHelperJobs
 import PikoJSON
 import PikoRecords
 
-struct HistoryQuery {
+/// One request, from its first question to its answer.
+final class HistoryQuery {
     struct Result {
         /// The latest first.
         var lines = EventLines()
@@ -15,60 +16,123 @@ struct HistoryQuery {
         var missingNodes: [String] = []
         /// The first line of each node's answer.
         var heads: [[UInt8]] = []
+        /// Nil without a name.
+        var searched: HistorySubject?
     }
 
-    /// Asks for one line more than the page has, to learn whether another page follows.
-    var question = EventQuestion()
+    private let request: HistoryRequest
     private let parts: any FeatureParts
+    private let meaning: SubjectResolver.Meaning
+    private let refuse: (Refusal) -> Void
+    private var result = Result()
 
-    static func parameters(subject help: String) -> [Parameter] {
-        let filters = [Parameter("subject", String.self, help), Parameter("since", DateTime.self, "Leave out earlier events.")]
-        return ListQuery.parameters().filter { $0.field.name != "search" } + filters
+    static func run<Answer>(
+        _ request: HistoryRequest, _ resolver: SubjectResolver, for call: Call<NoInput, Answer>, page: @escaping (Result) -> Answer
+    ) {
+        resolver.resolve(request.name, isLiteral: request.isLiteral) { outcome in
+            switch outcome {
+            case .success(let meaning): HistoryQuery(request, resolver.parts, meaning, refuse: call.refuse).start { call.reply(page($0)) }
+            case .failure(let refusal): call.refuse(refusal)
+            }
+        }
     }
 
-    /// `others`: the further parameters that the caller reads.
-    init<Answer>(_ call: Call<NoInput, Answer>, _ parts: any FeatureParts, others: [String] = []) throws(Refusal) {
+    private init(
+        _ request: HistoryRequest, _ parts: any FeatureParts, _ meaning: SubjectResolver.Meaning, refuse: @escaping (Refusal) -> Void
+    ) {
+        self.request = request
         self.parts = parts
-        let query = try ListQuery(call.query, others: ["subject", "since"] + others)
-        guard query.search.isEmpty else { throw Refusal(field: "search", "events have no search; use subject") }
-        var start = call.now - EventArchive.keptTime
-        if let since = call.query["since"] { start = max(start, try DateTime(json: since.json, for: Field("since", DateTime.self)).time) }
-        question.subject = call.query["subject"] ?? ""
-        question.realName = parts.aliases.realName(of: question.subject)
-        question.first = EventDocument.firstID(at: start)
-        if let after = call.query["after"], !after.isEmpty { question.end = after }
-        question.limit = query.limit + 1
-        question.showsChanges = call.caller.role >= .admin
+        self.meaning = meaning
+        self.refuse = refuse
     }
+
+    private var service: String { request.lines == .events ? EventOperations.service : VisitOperations.service }
+
+    private func start(_ done: @escaping (Result) -> Void) {
+        let stored = request.stored(meaning)
+        let finish = { [self] (answers: [EventLines], question: EventQuestion) in
+            merge(answers, question)
+            describeSubject { done(self.result) }
+        }
+        if request.lines == .events { return ask(service, stored) { finish($0, stored) } }
+        // In this order, a visit that ends in between is found twice and not missed.
+        let open = request.open(meaning)
+        ask(service, open) { [self] answers in
+            let unended = answers.map { Self.overlapping($0, open) }
+            guard request.lines == .visits else { return finish(unended, open) }
+            ask(service, stored) { answers in finish(unended + answers.map { Self.matching($0, stored) }, open) }
+        }
+    }
+
+    // MARK: Asking
 
     /// A node's empty answer means that it is busy.
-    func ask<Answer>(_ service: String, for call: Call<NoInput, Answer>, page: @escaping (Result) -> Answer) {
-        let request = question.json.documentBytes
+    private func ask(_ service: String, _ question: EventQuestion, done: @escaping ([EventLines]) -> Void) {
+        let bytes = question.json.documentBytes
         let nodes = [parts.records.nodeID] + parts.records.roster.live.map(\.id)
-        Gathering.ask(nodes, { parts.calls.call($0, service, request, timeout: .seconds(5), done: $1) }) {
-            (gathering: Gathering<[UInt8]>) in
+        Gathering.ask(nodes, { parts.calls.call($0, service, bytes, timeout: .seconds(5), done: $1) }) {
+            [self] (gathering: Gathering<[UInt8]>) in
             let answers = gathering.answers.filter { !$0.value.isEmpty }
-            if answers.isEmpty { return call.refuse(Refusal(.busy, "too many questions about events at once; try again")) }
-            var result = merge(Array(answers.values))
-            result.missingNodes = Set(nodes + parts.records.roster.others.map(\.id)).subtracting(answers.keys).sorted()
-            call.reply(page(result))
+            if answers.isEmpty { return refuse(Refusal(.busy, "too many questions about events at once; try again")) }
+            let missing = Set(nodes + parts.records.roster.others.map(\.id)).subtracting(answers.keys)
+            result.missingNodes = missing.union(result.missingNodes).sorted()
+            let heads = answers.values.map { Array($0.prefix { $0 != CheckedLine.newline }) }
+            if result.heads.isEmpty { result.heads = heads }
+            done(zip(answers.values, heads).map { EventLines(bytes: Array($0.dropFirst($1.count + 1))) })
         }
     }
 
-    private func merge(_ answers: [[UInt8]]) -> Result {
-        var result = Result()
-        var search = EventSearch(question)
-        for answer in answers {
-            let head = Array(answer.prefix { $0 != CheckedLine.newline })
-            result.heads.append(head)
-            search.scan(EventLines(bytes: Array(answer.dropFirst(head.count + 1))))
+    private func exists(_ question: EventQuestion, in services: [String], done: @escaping (Bool) -> Void) {
+        guard let service = services.first else { return done(false) }
+        ask(service, question) { [self] answers in
+            if answers.contains(where: { !Self.matching($0, question).bytes.isEmpty }) { return done(true) }
+            exists(question, in: Array(services.dropFirst()), done: done)
         }
+    }
+
+    /// Tells a mistyped name from a quiet one, and looks for a former owner's lines.
+    private func describeSubject(then done: @escaping () -> Void) {
+        if request.name.isEmpty { return done() }
+        result.searched = meaning.subject
+        result.searched?.ownedSince = request.ownedSince(meaning).map { DateTime($0) }
+        let mayBeUnknown = request.isFirstPage && !meaning.subject.isKnown && result.lines.bytes.isEmpty
+        // Only admins may learn the names of visitors.
+        let stores = [EventOperations.service] + (request.isAdmin ? [VisitOperations.service] : [])
+        exists(request.anyLine(meaning), in: mayBeUnknown ? stores : []) { [self] hasLine in
+            result.searched?.isKnown = hasLine || !mayBeUnknown
+            guard request.isFirstPage, let earlier = request.earlierLine(meaning) else { return done() }
+            exists(earlier, in: [service]) { [self] hasEarlier in
+                result.searched?.hasEarlier = hasEarlier
+                done()
+            }
+        }
+    }
+
+    // MARK: Merging
+
+    /// A node ignores the parts of a question that its version does not know, so each answer is filtered again.
+    private static func matching(_ lines: EventLines, _ question: EventQuestion) -> EventLines {
+        var search = EventSearch(question)
+        search.scan(lines)
+        return search.result
+    }
+
+    /// The same for the time of an open visit's last use. Its length is rounded.
+    private static func overlapping(_ lines: EventLines, _ question: EventQuestion) -> EventLines {
+        lines.filter { line in
+            guard let start = lines.milliseconds(line), let seconds = lines.json(line)?.number("seconds") else { return false }
+            return start + UInt64(seconds) * 1_000 + 500 >= question.usedSince
+        }
+    }
+
+    /// Of two lines with the same ID, the first counts.
+    private func merge(_ answers: [EventLines], _ question: EventQuestion) {
+        var search = EventSearch(question)
+        for answer in answers { search.scan(answer) }
         result.lines = search.result
         let lines = result.lines.lines
-        if lines.count == question.limit {
-            result.next = result.lines.text(lines[lines.count - 2].id)
-            result.lines.bytes.removeSubrange(lines[lines.count - 1].whole.lowerBound...)
-        }
-        return result
+        guard lines.count == question.limit else { return }
+        result.next = result.lines.text(lines[lines.count - 2].id)
+        result.lines.bytes.removeSubrange(lines[lines.count - 1].whole.lowerBound...)
     }
 }

@@ -1,6 +1,7 @@
 // What a device says about its program: the member `update` of its report. A device that never had an update leaves it out.
 
 public import PikoJSON
+import PikoText
 
 /// The state of a device's update.
 public struct UpdateReport: Equatable, Sendable {
@@ -22,6 +23,8 @@ public struct UpdateReport: Equatable, Sendable {
     public var kept: ProgramVersion?
     /// The serial of the kept text, which outlasts a revert.
     public var serial: Int64?
+    /// The SHA-256 of the file `kept`, in hex. It tells which text the device has kept, and under which key.
+    public var signed: String?
     /// How often the installed program has taken a stored one's place since the boot.
     public var fallbacks = 0
 
@@ -34,6 +37,7 @@ public struct UpdateReport: Equatable, Sendable {
         installed = ProgramVersion(json.text("installed"))
         kept = ProgramVersion(json.text("kept"))
         serial = json["serial"]?.integer
+        signed = Hex.decode(json.text("signed").utf8).flatMap { $0.count == 32 ? Hex.encode($0) : nil }
         fallbacks = Int(json.number("fallbacks"))
     }
 
@@ -44,6 +48,7 @@ public struct UpdateReport: Equatable, Sendable {
             "installed": installed.map { .string($0.description) },
             "kept": kept.map { .string($0.description) },
             "serial": serial.map { .integer($0) },
+            "signed": signed.map { .string($0) },
             "fallbacks": .count(fallbacks),
         ])
     }

@@ -16,7 +16,7 @@ public struct Inheritance {
         prefixes = named.prefixReferences
         for case (.user(let word), let use) in named.references { words[word] = use }
         for user in index.usersWithReach.compactMap({ index.users[$0] }) {
-            for item in user.reach {
+            for (item, _) in user.reachFacts {
                 let use = "the user \(user.name) has reach to \"\(item)\""
                 if let word = UserIndex.word(ofReach: item) { words[word] = use }
                 if let prefix = OwnerName.openPrefix(of: item) { prefixes[prefix] = use }

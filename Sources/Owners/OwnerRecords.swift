@@ -18,6 +18,8 @@ extension RecordKind {
 enum UserFact: Hashable {
     case invite(String)
     case grant(Grant, String)
+    /// Its value is that of a grant of reach. `end` is in seconds since 1970.
+    case timedReach(String, end: UInt64)
     case replaced(Grant)
     case limit(VisitorLimit)
     case suspended, endpointsMax, note, email
@@ -30,11 +32,20 @@ enum UserFact: Hashable {
         return self == .endpointsMax
     }
 
+    /// The endpoints that it grants reach to, with or without an end.
+    var reachItem: String? {
+        switch self {
+        case .grant(.reach, let item), .timedReach(let item, _): item
+        default: nil
+        }
+    }
+
     func key(of user: UInt64) -> RecordKey {
         let text =
             switch self {
             case .invite(let id): "invite \(id)"
             case .grant(let grant, let item): "\(grant.rawValue) \(item)"
+            case .timedReach(let item, let end): "reach_until \(end):\(item)"
             case .replaced(let grant): "replaced \(grant.rawValue)"
             case .limit(let limit): limit.rawValue
             case .suspended: "suspended"
@@ -56,6 +67,11 @@ enum UserFact: Hashable {
         case ("note", _, _): self = .note
         case ("email", _, _): self = .email
         case ("sessions_ended", _, _): self = .sessionsEnded(item)
+        case ("reach_until", _, _):
+            let digits = item.prefix { $0 != ":" }
+            let pattern = String(item.dropFirst(digits.count + 1))
+            guard let end = UInt64(digits), "\(end)" == digits, Grant.reach.normalised(pattern) == pattern else { return nil }
+            self = .timedReach(pattern, end: end)
         case (_, let grant?, _) where grant.normalised(item) == item: self = .grant(grant, item)
         default:
             guard let limit = VisitorLimit(rawValue: word) else { return nil }

@@ -26,6 +26,14 @@ public struct User: Equatable, Sendable {
         }
     }
 
+    /// An item of reach with an end, in seconds since 1970.
+    public struct TimedReach: Hashable, Sendable {
+        public let item: String
+        public let end: UInt64
+
+        var fact: UserFact { .timedReach(item, end: end) }
+    }
+
     /// A later user of the same name has another one.
     public let id: UInt64
     public let name: String
@@ -37,8 +45,10 @@ public struct User: Equatable, Sendable {
     public internal(set) var email = ""
     public internal(set) var isSuspended = false
     public internal(set) var limits: [VisitorLimit: UInt32] = [:]
+    /// Includes the items that have ended, until their records are deleted.
+    public internal(set) var timedReach: [TimedReach] = []
     var grants: [Grant: [String]] = [:]
-    /// For each item of `reach` that names a tenant.
+    /// For each item of reach that names a tenant.
     var tenantIDs: [String: String] = [:]
     /// The lists that the operator has replaced.
     var replaced: Set<Grant> = []
@@ -56,6 +66,25 @@ public struct User: Equatable, Sendable {
     public var hasOldInvites: Bool { invites.contains(where: \.isOldKind) }
     /// When the last invite ends.
     public var expiry: UInt64? { invites.contains { $0.expiry == nil } ? nil : invites.compactMap(\.expiry).max() }
+
+    /// The records of all its reach, with and without an end.
+    var reachFacts: [(item: String, fact: UserFact)] {
+        reach.map { ($0, UserFact.grant(.reach, $0)) } + timedReach.map { ($0.item, $0.fact) }
+    }
+
+    /// The items in force at that second, each with its end. All of them end with the last invite.
+    public func reach(at now: UInt64) -> [(item: String, end: UInt64?)] {
+        let lastEnd = expiry ?? .max
+        var ends: [String: UInt64] = [:]
+        for timed in timedReach { ends[timed.item] = min(timed.end, lastEnd) }
+        for item in reach { ends[item] = lastEnd }
+        return ends.filter { $0.value > now }.sorted { $0.key < $1.key }.map { ($0.key, $0.value == .max ? nil : $0.value) }
+    }
+
+    /// When `reach(at:)` next loses an item, or a record of timed reach can be deleted.
+    public func nextEndOfReach(after now: UInt64) -> UInt64? {
+        (reach(at: now).compactMap(\.end) + timedReach.map(\.end)).filter { $0 > now }.min()
+    }
 
     /// Everything that an operator can set.
     package var settings: UserChange {
@@ -79,14 +108,15 @@ public struct User: Equatable, Sendable {
     }
 
     /// What workers need to know, apart from conflicts with other owners. It fits into one control message.
-    public var access: UserAccess {
+    public func access(at now: UInt64) -> UserAccess {
         var access = UserAccess(id: id, name: name)
         access.invites = invites.prefix(2 * Invite.countMax).map { TokenDigest.id(Array($0.id.utf8)) }
         // Concurrent grants can make a list longer than its limit.
         func bounded(_ items: [String]) -> [String] { Array(items.prefix(Grant.countMax)) }
         access.scope = ClaimScope(hosts: bounded(hosts), ports: bounded(ports))
-        access.reach = bounded(reach).filter { !$0.contains("/") }
-        access.tenantReach = TenantReach(bounded(reach).compactMap { TenantReach.Grant($0, tenantID: tenantIDs[$0]) })
+        let items = bounded(reach(at: now).map(\.item))
+        access.reach = items.filter { !$0.contains("/") }
+        access.tenantReach = TenantReach(items.compactMap { TenantReach.Grant($0, tenantID: tenantIDs[$0]) })
         access.email = email
         if !email.isEmpty { access.lastingInvites = lastingInvites }
         access.accountState = isSuspended ? .suspended : .active
@@ -95,6 +125,9 @@ public struct User: Equatable, Sendable {
         access.limits = limits
         return access
     }
+
+    /// See `UserAccess.hasLost`. Hosts and ports have no end, so any time will do.
+    public func hasLost(_ name: ClaimName) -> Bool { access(at: 0).hasLost(name) }
 
     /// A login counts while one of these is valid.
     private var lastingInvites: [UInt64: UInt64] {

@@ -60,10 +60,11 @@ extension UserChange {
     }
 
     /// A sentence for each of the user's lists that loses items.
-    package func removals(from settings: UserChange) -> [String] {
+    package func removals(from user: User) -> [String] {
         Grant.allCases.compactMap { grant in
             guard !adds, let items = self[grant] else { return nil }
-            let removed = Set(settings[grant] ?? []).subtracting(items.compactMap(grant.normalised))
+            let timed = grant == .reach && replacesTimedReach ? user.timedReach.map(\.item) : []
+            let removed = Set((user.grants[grant] ?? []) + timed).subtracting(items.compactMap(grant.normalised))
             return removed.isEmpty ? nil : "removed from \(grant.rawValue): \(removed.sorted().joined(separator: ", "))"
         }
     }
@@ -75,6 +76,7 @@ extension UserChange {
         for grant in Grant.allCases {
             if let items = self[grant] { changes += try records(grant, items, user) }
         }
+        if reach != nil, replacesTimedReach { changes += user.timedReach.map { .restrict($0.fact.key(of: user.id), nil) } }
         if let endpointsMax, endpointsMax != user.chosenEndpointsMax {
             let (key, value) = (UserFact.endpointsMax.key(of: user.id), Array("\(endpointsMax)".utf8))
             changes.append(endpointsMax < user.endpointsMax ? .restrict(key, value) : .set(key, value))
@@ -118,6 +120,16 @@ extension UserChange {
         return after < before ?? .max ? .restrict(key, value) : .set(key, value)
     }
 
+    /// The new end replaces an item's earlier one, whether that is sooner or later.
+    private func records(reaching items: Set<String>, until end: UInt64, _ user: User) throws(Refusal) -> [RecordChange] {
+        if let lasting = user.reach.first(where: items.contains) {
+            throw Refusal(.conflict, field: "reach", "\(user.name) already has reach to \"\(lasting)\" without an end; remove that first")
+        }
+        let replaced = user.timedReach.filter { items.contains($0.item) && $0.end != end }
+        let added: [RecordChange] = items.sorted().map { .set(UserFact.timedReach($0, end: end).key(of: user.id), OwnerRecords.yes) }
+        return added + replaced.map { .restrict($0.fact.key(of: user.id), nil) }
+    }
+
     private func records(_ grant: Grant, _ items: [String], _ user: User) throws(Refusal) -> [RecordChange] {
         let before = Set(user.grants[grant] ?? [])
         for item in items where !before.contains(item) {
@@ -125,9 +137,11 @@ extension UserChange {
             throw Refusal(field: grant.rawValue, "\"\(VisibleText.escaping(String(item.prefix(100))))\" \(problem)")
         }
         let after = Set(items.compactMap(grant.normalised)).union(adds ? before : [])
-        guard after.count <= Grant.countMax else {
+        let timed = grant == .reach && !replacesTimedReach ? user.timedReach.map(\.item) : []
+        guard after.union(timed).count <= Grant.countMax else {
             throw Refusal(field: grant.rawValue, "has more than \(Grant.countMax) items; use wildcards or ranges")
         }
+        if grant == .reach, let reachEnd { return try records(reaching: Set(items), until: reachEnd, user) }
         func key(_ item: String) -> RecordKey { UserFact.grant(grant, item).key(of: user.id) }
         var changes: [RecordChange] = after.subtracting(before).sorted().map { .set(key($0), OwnerRecords.yes) }
         changes += before.subtracting(after).sorted().map { .restrict(key($0), nil) }

@@ -69,6 +69,11 @@ public struct UserIndex {
         OwnerName.firstWord(of: endpoint).flatMap { byName[$0] == nil ? nil : $0 }
     }
 
+    /// The address may be in any case.
+    public func users(withEmail address: String) -> [User] {
+        (byEmail[String(decoding: ASCII.lowercased(address.utf8), as: UTF8.self)] ?? []).sorted().compactMap { users[$0] }
+    }
+
     /// Another user who has the address.
     public func holder(ofEmail address: String, besides user: User) -> User? {
         byEmail[address]?.filter { $0 != user.id }.min().flatMap { users[$0] }
@@ -111,18 +116,28 @@ public struct UserIndex {
         if let other = holder(ofEmail: user.email, besides: user) {
             return "\(other.name) also has the address \(user.email), so its login counts for neither; take it from one of them"
         }
-        return user.reach.first { isMisdirected($0, of: user) }.map { "its reach to \"\($0)\" was meant for a blocked user; remove it" }
+        return misdirectedReach(of: user).first.map { "its reach to \"\($0)\" was meant for a blocked user; remove it" }
     }
 
-    /// Whether the reach was meant for a user who has lost the name to another owner.
-    private func isMisdirected(_ reach: String, of user: User) -> Bool {
-        Self.target(of: facts[user.id]?[.grant(.reach, reach)]).flatMap { users[$0] }.flatMap(blocker) != nil
+    /// The items that were meant for a user who has lost the name to another owner.
+    private func misdirectedReach(of user: User) -> [String] {
+        user.reachFacts.filter { Self.target(of: facts[user.id]?[$0.fact]).flatMap { users[$0] }.flatMap(blocker) != nil }.map(\.item)
     }
 
-    public func access(of user: User) -> UserAccess {
-        var access = user.access
+    /// The active users who may reach a tenant's endpoints at that second, by name. `id` is empty for a tenant from a file.
+    public func reach(intoTenant id: String, at now: UInt64) -> [(user: String, item: String, end: UInt64?)] {
+        usersWithReach.compactMap { users[$0] }.sorted { $0.name < $1.name }.flatMap { user in
+            let items = user.reach(at: now).filter { $0.item.hasPrefix("*/") || user.tenantIDs[$0.item] == id }
+            let isActive = !items.isEmpty && access(of: user, at: now).accountState == .active
+            return isActive ? items.map { (user: user.name, item: $0.item, end: $0.end) } : []
+        }
+    }
+
+    /// `now`: in seconds since 1970.
+    public func access(of user: User, at now: UInt64) -> UserAccess {
+        var access = user.access(at: now)
         access.created = user.created
-        access.reach.removeAll { isMisdirected($0, of: user) }
+        access.reach.removeAll(where: misdirectedReach(of: user).contains)
         // A node that had not heard of this user may have suspended its own user of that name.
         if users(named: user.name).contains(where: \.isSuspended) { access.accountState = .suspended }
         if blocker(of: user) != nil { access.accountState = .blocked }
@@ -136,8 +151,8 @@ public struct UserIndex {
         changes += users(named: name).flatMap { remains(of: $0.id) + endingSessions(of: $0, at: time) }
         if changes.isEmpty || fleets.contains(name) { return changes }
         for user in usersWithReach.compactMap({ users[$0] }) {
-            let lost = user.reach.filter { Self.word(ofReach: $0) == name && !coversOthers($0) }
-            changes += lost.map { .restrict(UserFact.grant(.reach, $0).key(of: user.id), nil) }
+            let lost = user.reachFacts.filter { Self.word(ofReach: $0.item) == name && !coversOthers($0.item) }
+            changes += lost.map { .restrict($0.fact.key(of: user.id), nil) }
         }
         return changes
     }
@@ -180,12 +195,17 @@ public struct UserIndex {
         return remains(of: id) + (reachGrants[id] ?? []).map { .restrict($0, nil) }
     }
 
+    /// Deletes the user's timed reach that has ended by that second.
+    public func endedReach(of id: UInt64, at now: UInt64) -> [RecordChange] {
+        (users[id]?.timedReach ?? []).filter { $0.end <= now }.map { .delete($0.fact.key(of: id)) }
+    }
+
     /// Ties each new reach to the user or tenant whose endpoints it names, so that it ends with that owner.
     public func binding(_ changes: [RecordChange], tenantID: (_ name: String) -> String? = { _ in nil }) -> [RecordChange] {
         changes.map { change in
             guard case .set(let key, _, _) = change, key.kind == .userFact else { return change }
             let words = key.name.parts(between: " ")
-            guard words.count == 3, case .grant(.reach, let item)? = UserFact(words[1], words[2]) else { return change }
+            guard words.count == 3, let item = UserFact(words[1], words[2])?.reachItem else { return change }
             if let id = TenantGrant.tenant(of: item).flatMap(tenantID) { return .set(key, TenantGrant.value(tenantID: id)) }
             guard let word = Self.word(ofReach: item), !fleets.contains(word), let target = users(named: word).first else { return change }
             return coversOthers(item) ? change : .set(key, Array(target.idText.utf8))
@@ -244,7 +264,7 @@ public struct UserIndex {
         if fact.isLimit {
             value = ((record?.restrictiveValues ?? []) + [value]).compactMap(\.self).min { Self.limit($0) < Self.limit($1) }
         }
-        if case .grant(.reach, _) = fact {
+        if fact.reachItem != nil {
             if let former = Self.target(of: facts[id]?[fact]) { reachGrants[former]?.remove(key) }
             if let target = Self.target(of: value) {
                 reachGrants[target, default: []].insert(key)
@@ -277,7 +297,7 @@ public struct UserIndex {
         let user = exists ? withoutLapsedGrants(completed(User(id: id, name: name, created: time)), in: map) : nil
         users[id] = user
         if let email = user?.email, !email.isEmpty { byEmail[email, default: []].insert(id) }
-        if users[id]?.reach.isEmpty == false { usersWithReach.insert(id) } else { usersWithReach.remove(id) }
+        if users[id]?.reachFacts.isEmpty == false { usersWithReach.insert(id) } else { usersWithReach.remove(id) }
         let competitors = Set((byName[name] ?? []) + [id]).compactMap { users[$0] }.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
         byName[name] = competitors.isEmpty ? nil : competitors.map(\.id)
         changes.users.formUnion(competitors.map(\.id))
@@ -294,13 +314,16 @@ public struct UserIndex {
     /// Reach to a tenant counts only with the tenant's ID, and until that tenant ends.
     private mutating func withoutLapsedGrants(_ whole: User, in map: RecordMap) -> User {
         var user = whole
-        for item in whole.reach where TenantGrant.tenant(of: item) != nil {
-            let fact = UserFact.grant(.reach, item)
+        for (item, fact) in whole.reachFacts where TenantGrant.tenant(of: item) != nil {
             let tenantID = facts[user.id]?[fact].flatMap(TenantGrant.tenantID)
             let hasEnded = tenantID.map { map[RecordKey(StoredOwners.tenantKind, $0)]?.isEnded == true } ?? false
             if hasEnded { lapsedGrants[user.id, default: []].append(fact.key(of: user.id)) }
-            user.tenantIDs[item] = hasEnded ? nil : tenantID
-            if user.tenantIDs[item] == nil { user.grants[.reach]?.removeAll { $0 == item } }
+            if let tenantID, !hasEnded {
+                user.tenantIDs[item] = tenantID
+            } else {
+                user.grants[.reach]?.removeAll { fact == .grant(.reach, $0) }
+                user.timedReach.removeAll { fact == $0.fact }
+            }
         }
         return user
     }
@@ -314,6 +337,7 @@ public struct UserIndex {
                 let expiry = json?["expiry"]?.integer.map { UInt64(clamping: $0) }
                 user.invites.append(User.Invite(id: id, expiry: expiry, isOldKind: json?["old"] != nil))
             case .grant(let grant, let item): user.grants[grant, default: []].append(item)
+            case .timedReach(let item, let end): user.timedReach.append(User.TimedReach(item: item, end: end))
             case .replaced(let grant): user.replaced.insert(grant)
             case .suspended: user.isSuspended = true
             case .endpointsMax: user.chosenEndpointsMax = min(Self.limit(value), UserChange.endpointLimits.upperBound)
@@ -324,6 +348,7 @@ public struct UserIndex {
             }
         }
         user.invites.sort { $0.id < $1.id }
+        user.timedReach.sort { ($0.item, $0.end) < ($1.item, $1.end) }
         user.grants = user.grants.mapValues { $0.sorted() }
         return user
     }

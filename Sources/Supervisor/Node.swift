@@ -63,7 +63,10 @@ final class Node {
     private lazy var leases = ClaimKeeper(
         parts, lifecycle: lifecycle, registry: registry, owners: ownerTable, counters: counters, cluster: currentCluster)
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
-    private lazy var events: EventFeature = .init(featureParts, owners: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries)
+    private lazy var events: EventFeature = .init(featureParts, owners: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries) {
+        [unowned self] in fleet.findDevices(called: $0, $1)
+    }
+    private lazy var historyWait: HistoryWait = .init(loop) { [unowned self] in events.isBeingFetched }
     private lazy var owners = OwnerService(
         parts, lifecycle: lifecycle, registry: registry, table: ownerTable, keys: inviteKeys, presence: presence, claimKeeper: leases,
         ledger: ledger)
@@ -337,7 +340,10 @@ final class Node {
     }
 
     /// Ends the node in good order.
-    private func terminate() { lifecycle.terminate(announceTime: cluster?.announceTime ?? .zero) }
+    private func terminate() {
+        historyWait.noteStop(gracePeriod: lifecycle.setup.policy.gracePeriod)
+        lifecycle.terminate(announceTime: cluster?.announceTime ?? .zero)
+    }
 
     /// Ends the node in good order, as one that failed.
     func end(status: Int32) {
@@ -378,7 +384,7 @@ final class Node {
             controlServer?.close()
             if code != 0 { exitCode = code }
             guard let cluster else { return ended() }
-            cluster.leave { [unowned self] in ended() }
+            historyWait.run { [unowned self] in cluster.leave { [unowned self] in ended() } }
         }
     }
 

@@ -22,6 +22,12 @@ import Testing
         return progress
     }
 
+    @Test func aReplacedOrderGoesToNoFurtherDevice() {
+        var progress = started(Self.update, devices: 250)
+        progress.noteReplaced("0")
+        #expect(progress.outcomes["0"]?.kind == .failed && progress.next.isEmpty && progress.runningCount == 99)
+    }
+
     @Test func aHundredDevicesDownloadAtATime() {
         var progress = started(Self.update, devices: 250)
         progress.note(report("downloading 99%"), of: "0", at: time(1))

@@ -28,7 +28,7 @@ import Testing
 
     /// As a worker gets it.
     private func access(of id: UInt64) throws -> UserAccess {
-        let access = index.access(of: try #require(index.users[id]))
+        let access = index.access(of: try #require(index.users[id]), at: 0)
         #expect(UserUpdate(UserUpdate.user(access).text) == .user(access))
         return access
     }

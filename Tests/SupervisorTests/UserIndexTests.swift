@@ -88,13 +88,13 @@ private struct Side {
         var grant = UserChange()
         grant.reach = ["ada", "ada-*", "eve-db"]
         try left.write(left.index.binding(grant.records(for: #require(left["bob"]))))
-        #expect(left.index.access(of: try #require(left["bob"])).reach.sorted() == grant.reach)
+        #expect(left.index.access(of: try #require(left["bob"]), at: 0).reach.sorted() == grant.reach)
 
         left.take(right.map.all)
         right.take(left.map.all)
         for index in [left.index, right.index, UserIndex(left.map)] {
             let bob = try #require(index.users(named: "bob").first)
-            #expect(index.access(of: bob).reach.sorted() == (losesName ? ["eve-db"] : grant.reach))
+            #expect(index.access(of: bob, at: 0).reach.sorted() == (losesName ? ["eve-db"] : grant.reach))
         }
     }
 
@@ -118,7 +118,8 @@ private struct Side {
             #expect(node.index.users == UserIndex(node.map).users)
             #expect(node["bob"]?.reach == ["pump-*"] && node["bob"]?.endpointsMax == 2 && node["bob"]?.isSuspended == true)
             #expect(
-                node.index.users(named: "ada").map { node.index.access(of: $0).accountState } == [.active, .blocked] && node["ada"]?.id == 3
+                node.index.users(named: "ada").map { node.index.access(of: $0, at: 0).accountState } == [.active, .blocked]
+                    && node["ada"]?.id == 3
             )
             #expect(OwnerMap(ServerConfig()).with(node.index.held).grantee(of: .host("shop.test")) == .user("bob"))
             #expect(node.index.held.contains(.user("ada")) && node.index.held.contains(.user("bob")))
@@ -203,7 +204,7 @@ private struct Side {
         let long = (100..<300).map { "\($0).\(label).\(label).\(label).\(label).test" }
         user.grants = [.hosts: long, .reach: long, .ports: (100..<300).map { "10\($0)-20000" }]
         user.invites = (0..<2_000).map { User.Invite(id: "ada-\($0)", expiry: nil, isOldKind: false) }
-        var access = user.access
+        var access = user.access(at: 0)
         access.withheld = Array(long.prefix(16))
         let line = UserUpdate.user(access).text
         #expect(line.utf8.count < 60_000 && UserUpdate(line) == .user(access))

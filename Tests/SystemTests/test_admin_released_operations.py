@@ -41,7 +41,7 @@ ROUTES = [
     *(("GET", path, None) for path in ("tenants/acme/usage", "revocations", "claims", "devices", "devices/ada@127.0.0.1", "nothing")),
     *(("GET", f"/status/{path}", None) for path in STATUS.split()),
     *(("GET", path, None) for path in ("/health", "/ready", "/metrics", "/debug/loops", "/debug/connections", "/status/debug/loops")),
-    *(("POST", path, None) for path in ("/status/node", "/fleet/orders", "openapi.json", "users")),
+    *(("POST", path, None) for path in ("/status/node", "openapi.json", "users")),
     *(("DELETE", path, None) for path in ("users/bob", "tenants/acme", "devices/ada@127.0.0.1", "claims/none.test", "claims/ada.test")),
 ]
 COMMANDS = [
@@ -63,7 +63,7 @@ COMMANDS = [
     {"command": "api", "method": "DELETE", "target": "/api/v1/admin-keys/a"},
 ]
 # The previous release's own commands used these, and nothing else did.
-REMOVED = [["POST", "/fleet/orders", None], *(one for one in COMMANDS if one.get("command") in ("devices", "invite"))]
+REMOVED = [one for one in COMMANDS if one.get("command") in ("devices", "invite")]
 # What they list depends on the moment.
 PASSING = {"connections", "samples", "problems", "Entries"}
 

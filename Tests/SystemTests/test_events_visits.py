@@ -4,7 +4,7 @@
 import contextlib
 import csv
 import json
-import shutil
+import re
 import signal
 import time
 
@@ -20,7 +20,7 @@ from support.events import Gateway, call, events, gateway, problems, wait_event 
 from support.services import demo  # noqa: F401
 from support.tokens import bearer, token
 from support.users import Member
-from support.visits import FILE_BYTES, STORE_BYTES, fill_store, invent_holders, measured, serve_tenants, visits, wait_visit
+from support.visits import FILE_BYTES, STORE_BYTES, fill_store, invent_holders, join, measured, serve_tenants, visits, wait_visit
 
 IDLE_SECONDS = 60
 REPORT_SECONDS = 5
@@ -61,19 +61,6 @@ def stored(node, folder="visits"):
     return "".join(file.read_text() for file in (node.state / folder).glob("log1-*") if file.suffix != ".new")
 
 
-def join(gateway):
-    """Adds a node, although the first one may be gone."""
-    name = f"new{len(list(gateway.folder.glob('new*')))}"
-    flags = gateway.nodes[0].flags
-    kept = flags[flags.index("--cluster.gossip.secret-keys") :][:6]
-    (gateway.folder / name / "state").mkdir(0o700, parents=True)
-    shutil.copy(gateway.nodes[0].state / "records.key", gateway.folder / name / "state")
-    peer = gateway.nodes[0].ready["gossip_addr"]
-    gateway.nodes.append(Member(gateway.folder / name, *kept, "--cluster.join", peer, "--cluster.node-id", name))
-    wait_until(lambda: piko("events", *gateway.nodes[-1].control).returncode == 0, DEADLINE, every=0.2)
-    return gateway.nodes[-1]
-
-
 @pytest.fixture(scope="module")
 def office(tmp_path_factory):
     with contextlib.closing(Gateway(tmp_path_factory.mktemp("office"))) as one:
@@ -91,11 +78,12 @@ def test_each_admitted_visitor_is_one_visit_at_every_node(office):
     found = wait_visit(second, "user ada")
     assert (found["subject"], found["address"], found["node"], found["seconds"]) == ("acme/web", "127.0.0.1", "node0", None)
     assert [one["visitor"] for one in visits(second, "ada") if one["subject"] == "acme/web"] == ["token ada", "user ada"]
-    assert visits(second, "eve") == visits(second, "ac") == visits(second, "acme/we") == []
-    assert found in visits(second, "acme") and found in visits(second, "acme/web")
+    assert wait_visit(second, "eve")["visitor"] == "refused eve"
+    assert visits(second, "ac") == visits(second, "acme/we") == visits(second, "eve", open="true") == []
+    assert all(found["id"] in [one["id"] for one in visits(second, name)] for name in ("acme", "acme/web"))
     wait_until(lambda: "user ada" in stored(second), DEADLINE)
     table = succeeds("events", "--visits", "acme", "--since", "1h", "--output", "table", *second.control)
-    assert "connected" in table and "user ada from 127.0.0.1" in table
+    assert re.search(r"open +acme/web +user ada +127.0.0.1", table) and re.search(r"refused +acme/web +user eve", table)
 
 
 def test_no_holder_passes_for_a_tenant_or_a_user(office):
@@ -152,6 +140,8 @@ def test_a_change_names_its_author(office, tmp_path):
     assert last_change("bob").startswith("user.change by a\\nb")
     succeeds("users", "change", "bob", "--note", "z", *first.control, environment={"SUDO_USER": "", "USER": ""})
     assert last_change("bob").startswith("user.change by control socket")
+    succeeds("users", "change", "bob", "--note", "d", *first.control, environment={"SUDO_USER": "", "DOAS_USER": "erin", "USER": "root"})
+    assert last_change("bob").startswith("user.change by erin")
 
     as_dave = {"environment": {"SUDO_USER": "dave"}}
     key = succeeds("server", "admin-key", "billing", *first.control, **as_dave).strip()
@@ -191,7 +181,16 @@ def test_a_devices_name_and_alias_find_all_its_endpoints(gateway, tmp_path):
         assert [(one["subject"], one["alias"]) for one in visits(node, f"acme/{name}")] == of_endpoint
         assert [(one["subject"], one["alias"]) for one in events(node, f"acme/{name}")] == of_endpoint + of_device
     for flags in [], ["--visits"], ["--open"]:
-        assert "acme/berlin-1-web" in succeeds("events", "acme/berlin-1", *flags, "--output", "table", *node.control)
+        for name in "acme/berlin-1", "berlin-1", device:
+            assert f"acme/{endpoint} (acme/berlin-1-web)" in succeeds("events", name, *flags, "--output", "table", *node.control)
+    assert call(node, "GET", "aliases") == {"aliases": {f"acme/{device}": "acme/berlin-1"}}
+
+    (tmp_path / "own").write_text(succeeds("fleet", "key", *node.control))
+    flags = ["--enrol.token-file", tmp_path / "own", "--state-dir", tmp_path / "other"]
+    own = gateway.program("agent", "http", "{device}", gateway.service.port, *node.agent_flags(), *flags).wait_log("^connected")
+    wait_until(lambda: piko("fleet", "name", own["endpoint-id"], "berlin-1", *node.control).returncode == 0, DEADLINE)
+    done = piko("events", "berlin-1", *node.control)
+    assert done.returncode == 1 and "several devices" in done.stderr and f"acme/{device}" in done.stderr
 
 
 def test_a_backup_holds_visits_and_changes_but_no_outages(office, tmp_path):
@@ -266,6 +265,25 @@ def test_a_new_node_fetches_many_pages_once(gateway):
         assert sorted(stored(node).splitlines()) == sorted(stored(first).splitlines())
 
 
+@pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
+def test_a_node_that_leaves_waits_for_its_reader_or_is_missed(gateway, end):
+    (gateway.folder / "node0").mkdir()
+    fill_store(gateway.folder / "node0/state", lambda number: (f"user u{number}", "acme/ssh"), 12 * FILE_BYTES)
+    first = gateway.add("--grace-period", "60s")
+    succeeds("server", "records-key", *first.control)
+    second = join(gateway)
+    wait_until(lambda: stored(second), DEADLINE, every=0.01)
+    gateway.nodes.pop(0).server.send_signal(end)
+    was_complete = len(stored(second)) == len(stored(first))
+    first.server.process.wait(3 * DEADLINE)
+    first.server.kill()
+    if end == signal.SIGTERM:
+        wait_until(lambda: len(stored(second)) == len(stored(first)), DEADLINE)
+        assert problems(second, "events") == []
+    elif not was_complete:
+        wait_until(lambda: "left before" in str(problems(second, "events")) or stored(second) == stored(first), 2 * DEADLINE)
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(900 * SLOW)
 @pytest.mark.parametrize("place", ["disk", "memory"])
@@ -318,8 +336,23 @@ def test_visits_beside_the_previous_release_and_through_a_rollback(gateway, monk
     open_session(first, ada).close()
     found = wait_visit(first, "user ada")
     wait_until(lambda: found["id"] in stored(second), DEADLINE)
+    with open_session(second, ada):
+        for node in first, second:
+            wait_until(lambda node=node: {one["node"] for one in visits(node, "ada")} == {"node0", "node1"}, DEADLINE)
+        table = succeeds("events", "ada", "--visits", "--since", "1s", "--output", "table", *first.control)
+        assert re.search(r"open +bob-ssh +user ada .* node1", table)
+    assert "user ada" in succeeds("events", "--visits", "--output", "csv", *second.control)
+
+    # The previous release ignores reach with an end, so it never admits her for ever.
+    tim = call(first, "POST", "users/tim/invites", {})["token"]
+    succeeds("users", "change", "tim", "--reach", "bob-ssh", "--for", "1h", *first.control)
+    open_session(first, tim).close()
+    assert second.stream(tim, "bob-ssh") is None
     switch(first, released)
+    wait_until(lambda: first.stream(tim, "bob-ssh") is None, DEADLINE)
+    assert visits(first, "ada")
     open_session(first, ada).close()
     for node in first, second:
         switch(node, BIN)
     wait_until(lambda: found["id"] in stored(second), DEADLINE)
+    open_session(second, tim).close()

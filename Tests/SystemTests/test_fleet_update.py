@@ -47,7 +47,7 @@ def test_a_mistake_that_the_command_can_see_reaches_no_device(fleet, managed, si
     assert "line 2" in refusal(text.replace("linux", "windows"))
     assert "not a valid URL" in refusal(text.replace(program_host.url, "http://127.0.0.1:99999"))
     assert "answers 404" in refusal(text.replace("99.0.0", "98.0.0"))
-    for status, words in (302, "no redirect"), (401, "no credentials"):
+    for status, words in (302, "only https"), (401, "no credentials"), (200, "ranges"):
         program_host.status = lambda _, status=status: status
         assert words in refusal(text)
     program_host.status = lambda _: None

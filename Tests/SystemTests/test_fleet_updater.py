@@ -87,7 +87,7 @@ def test_bad_orders_and_programs_change_nothing(managed, signer, program_host):
         assert_fails(device.give(signer.order(program_host.publish(content))), reason)
     # The status is enough, so the device waits for no error page.
     program_host.unsent_bytes = 1_000
-    for status, reason in [(404, "status 404"), (302, "follows no redirect"), (200, "ranges")]:
+    for status, reason in [(404, "status 404"), (302, "only https"), (200, "ranges")]:
         program_host.status = lambda _, status=status: status
         assert_fails(device.give(signer.order(good)), reason)
     program_host.status, program_host.claimed_size = lambda _: None, (64 << 20) + 1

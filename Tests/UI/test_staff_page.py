@@ -154,6 +154,41 @@ def test_a_user_gets_an_email_and_reaches_a_tenant(gateway, node, browser):
     assert_fits(browser, "authors")
 
 
+def test_reach_has_an_end_and_a_tenant_lists_it(gateway, node, browser):
+    gateway.connect(node)
+    token = call(node, "POST", "users/dana/invites", {"expires_in": 0})["token"].split("~")[1]
+    call(node, "POST", "users/eve/invites", {"reach": ["*/db"], "expires_in": 0})
+    assert node.get("web.acme", headers=bearer(token)).status == 401
+    expect(browser, "people", "State", "offline", "offline")
+    press(browser, "dana", "Temporary reach")
+    fill(browser, reach="acme/web")
+    assert_fits(browser, "temporary-reach")
+    press(browser, "Grant")
+    sees(browser, "#people tbody", "acme/web until")
+    press(browser, "dana", "Change")
+    fill(browser, note="Contractor")
+    press(browser, "Save")
+    expect(browser, "people", "Note", "Contractor", "")
+    wait_until(lambda: node.get("web.acme", headers=bearer(token)).status == 200, DEADLINE)
+    expect(browser, "people", "State", "online", "offline")
+    assert_fits(browser, "people-with-reach")
+
+    expect(browser, "tenants", "Name", "acme")
+    press(browser, "acme")
+    sees(browser, "#reached-by", "eve*/dbno end")
+    assert "danaacme/web" in browser.text("#reached-by")
+    assert_fits(browser, "tenant-reach")
+    follow(browser, "dialog", "Visits")
+    expect(browser, "visits", "State", "open", "refused")
+    sees(browser, "#visits .searched", "Searched for the tenant acme")
+    assert_fits(browser, "visits-of-tenant")
+    browser.show("visits?subject=acne")
+    sees(browser, "#visits .searched", "No tenant, user or device is called acne")
+    browser.expected = ["status of 400"]
+    browser.show("visits?since=2027-02-30")
+    sees(browser, "#visits tbody", "since: must be a date")
+
+
 def test_a_device_has_an_alias_links_and_a_history(gateway, node, browser):
     agent, name = start_device(gateway, node)
     start_device(gateway, node, "other")
@@ -183,13 +218,16 @@ def test_a_device_has_an_alias_links_and_a_history(gateway, node, browser):
     sees(browser, "#device-history", f"token {HOLDER}")
     assert not browser.find_elements(By.CSS_SELECTOR, "dialog img")
     assert_fits(browser, "device-visits")
-    follow(browser, "dialog", f"{name}-web")
-    sees(browser, "#endpoint-title", f"acme/{name}-web")
+    follow(browser, "dialog", f"{name}-web (berlin-1-web)")
+    sees(browser, "#endpoint-title", f"acme/{name}-web (acme/berlin-1-web)")
     follow(browser, "#history", "Visits")
     expect(browser, "visits", "Endpoint", f"acme/{name}-web (acme/berlin-1-web)")
     browser.show("events?subject=acme/berlin-1")
     sees(browser, "#events tbody", f"acme/{name}-web (acme/berlin-1-web)")
     assert_fits(browser, "device-events")
+    browser.show("endpoints")
+    sees(browser, "#endpoints tbody", f"acme/{name}-web (acme/berlin-1-web)")
+    assert_fits(browser, "endpoints-with-alias")
 
     browser.show("devices")
     press(browser, f"acme/{name}", "Set alias")
@@ -246,8 +284,9 @@ def test_visits_are_listed_filtered_and_only_for_admins(gateway, node, browser):
 
     # The first visit ends after a minute without use, and the second goes on.
     browser.show("visits")
-    wait_until(lambda: visit(tokens[1]) and "disconnected" in browser.text("#visits tbody"), 60 + DEADLINE, "the visit's end", 1, 1)
-    (end,) = (row for row in browser.rows("visits") if row["Event"] == "disconnected")
+    wait_until(lambda: visit(tokens[1]) and "ended" in browser.text("#visits tbody"), 60 + DEADLINE, "the visit's end", 1, 1)
+    (end,) = (row for row in browser.rows("visits") if row["State"] == "ended")
+    assert sorted(row["State"] for row in browser.rows("visits")) == ["ended", "open"]
     assert (end["Visitor"], end["From"]) == (f"token {HOLDER}", "127.0.0.1") and end["Duration"].endswith(" s")
     assert_fits(browser, "visits")
     browser.find_element(By.ID, "visits-search").send_keys("nightshift")

@@ -1,6 +1,8 @@
 // What `UpdateMachine` knows about a device's files, and its rules for which signed programs may run.
 
+internal import PikoCrypto
 internal import PikoFleet
+internal import PikoText
 
 /// Why an order has failed.
 struct UpdateFailure: Error, Equatable {
@@ -46,11 +48,14 @@ struct KeptProgram {
     /// Nil unless a present key has signed it. So removing a stolen key also removes the serials that it has set.
     let text: UpdateText?
     let digest: String?
+    /// See `UpdateReport.signed`.
+    let signed: String?
     let verdict: Verdict
 
     init(_ facts: UpdateFacts, _ build: UpdateBuild) {
         text = facts.kept.flatMap { facts.isSigned($0) ? try? UpdateText(Array($0.text.utf8)) : nil }
         digest = text?.program(for: build.architecture)?.digest
+        signed = text == nil ? nil : facts.kept.map { Hex.encode(SHA256.hash($0.stored)) }
         if facts.kept == nil || facts.programs.isEmpty {
             verdict = .nothing
         } else if let text {

@@ -162,6 +162,7 @@ struct UpdateMachine {
         report.installed = build.installed
         report.kept = isOwnKept || kept.verdict != .nothing ? kept.text?.version : nil
         report.serial = kept.text?.serial
+        report.signed = kept.signed
         report.fallbacks = fallbacks
         return report
     }
@@ -246,7 +247,9 @@ struct UpdateMachine {
     private mutating func revert(_ id: String) -> [Action] {
         result = Result(id: id, state: .running("reverting"))
         guard ownDigest != nil else { return leave(to: .deleting(id: id)) + [.deletePrograms] }
-        return leave(to: .handingBack(revert: id)) + [.write(plainMark), .handBack(reason: "the server has ordered a revert")]
+        // A revert is no fall-back, so this program's own start does not count.
+        let marker = UpdateMarker(handovers: fallbacks)
+        return leave(to: .handingBack(revert: id)) + [.write(marker), .handBack(reason: "the server has ordered a revert")]
     }
 
     // MARK: Outcomes
@@ -293,7 +296,7 @@ struct UpdateMachine {
             if let revert { conclude(revert, UpdateFailure("the installed program did not start: \(reason)")) }
             if !isOwnKept { changeAt = now + Self.timeout }
             if offlineSince != nil { offlineSince = now }
-            return []
+            return revert == nil ? [] : [.write(plainMark)]
         default:
             return []
         }

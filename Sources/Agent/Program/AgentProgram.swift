@@ -59,6 +59,8 @@ final class AgentProgram: UpdateHost {
 
     /// An upgrade may take one attempt to connect, and this.
     private static let upgradeReserve = Duration.seconds(5)
+    /// The service manager restarts a crashed unit only when all of its processes have ended.
+    private static let timeAfterCrash = Duration.seconds(3)
     private static let statusInterval = Duration.seconds(1)
 
     init(
@@ -496,6 +498,9 @@ final class AgentProgram: UpdateHost {
     private var overlap: CallbackTimer?
     /// What the updater wants to start in place of the installed program.
     private var storedStart: ProgramStart?
+    /// Unlike the updater's phase, this outlasts the SIGTERM that follows the successor's crash.
+    private var isSuccessorOnTrial = false
+    private var crashTimer: CallbackTimer?
 
     private func startSuccessor() {
         let start = storedStart.take() ?? self.start
@@ -537,11 +542,15 @@ final class AgentProgram: UpdateHost {
                 }
             }
             successors.append(successor)
-            successor.trialEnded = { [unowned self] in self.updater?.send(.trialOver) }
+            successor.trialEnded = { [unowned self] in
+                self.isSuccessorOnTrial = false
+                self.updater?.send(.trialOver)
+            }
             successor.listenersChanged = { [unowned self] in self.listeners.follow($0) }
             successor.ended = { [unowned self, unowned successor] status in
                 if self.isReplaced, self.successors.last === successor {
                     self.context.logger.warn(.main, "the new process ended") { $0.field("status", status.description) }
+                    if self.isSuccessorOnTrial { self.endAfterCrash() }
                     self.updater?.send(.trialOver)
                 }
                 self.successors.removeAll { $0 === successor }
@@ -549,6 +558,11 @@ final class AgentProgram: UpdateHost {
         } catch {
             upgradeFailed("\(error)")
         }
+    }
+
+    private func endAfterCrash() {
+        crashTimer = CallbackTimer(context.loop) { [unowned self] in self.send(.timeExpired) }
+        crashTimer?.schedule(after: Self.timeAfterCrash)
     }
 
     private func upgradeFailed(_ reason: String) {
@@ -569,6 +583,7 @@ final class AgentProgram: UpdateHost {
         successor.takeOver()
         control.handedOver(to: successor.pid)
         updater?.send(.handedOver)
+        isSuccessorOnTrial = updater?.isGuarding == true
         if isReloadWanted { successor.signal(SIGHUP) }
         overlap = CallbackTimer(context.loop) { [unowned self] in self.drain(self.config.drainTimeout, replacedBy: successor) }
         overlap?.schedule(after: ListenerSet.overlap)

@@ -50,7 +50,7 @@ struct ShareUnit {
     }
 
     private static func caller(_ environment: [String: String]) throws(ProgramError) -> String {
-        let names = ["SUDO_USER", "SUDO_UID", "DOAS_USER", "PKEXEC_UID"].compactMap { environment[$0] }
+        let names = ServiceCommands.callerVariables.compactMap { environment[$0] }
         if names.isEmpty { return "root" }
         guard let name = names.first(where: InstalledShare.isValidName) else {
             throw ProgramError("systemd cannot run a service as \"\(TerminalText.safe(names[0]))\"; run this command with sudo")

@@ -50,6 +50,7 @@ final class Updater {
 
     var takesOrders: Bool { machine.takesOrders }
     var isBusy: Bool { machine.isBusy }
+    var isGuarding: Bool { machine.isGuarding }
 
     /// Runs `body` once no successor is on trial, which is usually at once.
     func afterTrial(_ body: @escaping () -> Void) {

@@ -2,7 +2,7 @@
 // nodes up and draws. Each node is read on its own time (`isBusy`), so that one that hangs
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
-import { api, ask, forgetKey, hosts, nodeLabel, session, takeKey } from "./client.js";
+import { aliases, api, ask, endpointLabel, forgetKey, hosts, nodeLabel, session, takeKey } from "./client.js";
 import { deviceTable } from "./devices.js";
 import { drawEndpoint, endpointTables } from "./endpoints.js";
 import { eventTables } from "./events.js";
@@ -106,6 +106,19 @@ async function readHealth() {
   healthDue = performance.now() + Math.max(0, ...[...nodes.values()].map((node) => node.trafficRates.size));
 }
 
+let aliasesDue = 0;
+document.addEventListener("changed", () => { aliasesDue = 0; });
+
+/** A long list is read less often. After a failure, the known aliases stay. */
+async function readAliases() {
+  if (performance.now() < aliasesDue) return;
+  aliasesDue = performance.now() + 10_000 + aliases.size * 5;
+  const answer = await api("GET", "aliases").catch(() => null);
+  if (!answer) return;
+  aliases.clear();
+  for (const [device, alias] of Object.entries(answer.aliases)) aliases.set(device, alias);
+}
+
 async function read(node) {
   // An unreachable node would only make each round wait.
   if (node.status === "unreachable") Object.assign(node, { now: null, problem: "", rates: null, history: [] });
@@ -183,7 +196,7 @@ async function round() {
     $("content").hidden = false;
     readView();
     const drawIfLive = () => { if (!isSignedOut && !isPaused) draw(); };
-    const readings = Promise.all([readHealth(), ...[...nodes.values()].map(read)]);
+    const readings = Promise.all([readHealth(), readAliases(), ...[...nodes.values()].map(read)]);
     const isOnTime = await Promise.race([readings, new Promise((done) => setTimeout(done, EVERY * 0.75))]);
     if (!isOnTime && !hasHistory) readings.then(drawIfLive);
     drawIfLive();
@@ -249,7 +262,7 @@ function showProblems(all) {
   shown.forEach((one, index) => {
     const line = list.children[index] ?? list.appendChild(element("p", {}, element("a"), element("span"), element("small"), element("small", { className: "names" })));
     if (line.className !== `problem ${one.mark}`) line.className = `problem ${one.mark}`;
-    const label = (name) => one.noun === "node" ? nodeLabel(name) : name;
+    const label = (name) => one.noun === "node" ? nodeLabel(name) : endpointLabel(name);
     setText(line.children[0], label(one.subject));
     setLink(line.children[0], problemLink(one));
     setText(line.children[3], one.names?.size > 1 ? listed([...one.names].map(label), 4) : "");
@@ -352,7 +365,7 @@ const tables = {
   ...visitTables,
   failures: new Table($("failures"), "Last failures of requests and agents", [
     { name: "Last", value: (row) => -row.ago, text: (row) => moment(row.last), kind: () => "name", isRanked: true, title: (row) => `${age(row.ago)} ago` },
-    { name: "Endpoint", value: (row) => row.key, text: (row) => row.key || "–", kind: () => "name", title: (row) => row.key },
+    { name: "Endpoint", value: (row) => row.key, text: (row) => endpointLabel(row.key ?? "") || "–", kind: () => "name", title: (row) => endpointLabel(row.key ?? "") },
     { name: "Cause", value: (row) => row.port === "upstream" ? `agent rejected: ${row.text}` : row.text, kind: () => "cause", title: (row) => row.cause },
     { name: "Times", isFigure: true, value: (row) => row.count, text: (row) => number(row.count) },
     { name: "Since", value: (row) => -row.sinceAgo, text: (row) => moment(row.start), kind: () => "name", isRanked: true },
@@ -360,7 +373,7 @@ const tables = {
     { name: "Request", value: (row) => `${row.method ?? ""} ${row.path ?? ""}`.trim() || "–", kind: () => "name", title: (row) => row.request_id ? `request ${row.request_id}` : "" },
     { name: "From", value: (row) => row.client_addr ?? row.agent_addr ?? "–", kind: () => "name" },
     { name: "Nodes", value: (row) => row.nodes.map(nodeLabel).join(", "), kind: () => "name muted" },
-  ], { sortBy: 0, descending: true, searched: (row) => [row.key, row.text, row.cause, row.client_addr ?? row.agent_addr ?? ""], empty: "Nothing has failed." }),
+  ], { sortBy: 0, descending: true, searched: (row) => [endpointLabel(row.key ?? ""), row.text, row.cause, row.client_addr ?? row.agent_addr ?? ""], empty: "Nothing has failed." }),
   people: userTable(),
   tenants: tenantTable(),
   ports: portTable($("ports")),

@@ -28,6 +28,22 @@ export const hosts = new Map();
 
 export const nodeLabel = (id) => hosts.get(id) && hosts.get(id) !== id ? `${id} (${hosts.get(id)})` : id;
 
+/** The devices' aliases. At a tenant, both names start with TENANT/. */
+export const aliases = new Map();
+
+/** The alias of a device's endpoint, if it has one. */
+export function aliasOf(key) {
+  for (let end = key.length; aliases.size && end > 0; end = key.lastIndexOf("-", end - 1)) {
+    const alias = aliases.get(key.slice(0, end));
+    if (alias) return alias + key.slice(end);
+  }
+  return "";
+}
+
+/** An agent may give its endpoint any name, so an alias never stands alone. */
+export const withAlias = (name, alias) => alias ? `${name} (${alias})` : name;
+export const endpointLabel = (key) => withAlias(key, aliasOf(key));
+
 export class Refusal extends Error {
   constructor(status, text, body = {}) {
     super(text);

@@ -1,11 +1,11 @@
 // The list of devices, and a device's dialog with its alias, update and history.
 
-import { api, nodeLabel, session } from "./client.js";
+import { aliasOf, api, nodeLabel, session, withAlias } from "./client.js";
 import { chooser, confirmChange, plainTable, showDetails } from "./dialog.js";
 import { eventDetail } from "./events.js";
-import { ApiTable, ago, day, element, listed, moment, number, stateColumn } from "./tables.js";
+import { ApiTable, age, ago, day, element, listed, moment, number, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
-import { historyLinks } from "./visits.js";
+import { historyLinks, visitRows } from "./visits.js";
 
 const LINKS_MAX = 50;
 const HISTORY_MAX = 20;
@@ -15,6 +15,7 @@ const withTenant = (device, name) => device.tenant ? `${device.tenant}/${name}` 
 const deviceKey = (device) => withTenant(device, device.name);
 const title = (device) => deviceKey(device) + (device.alias ? ` (${device.alias})` : "");
 const labels = (device) => Object.entries(device.labels).map(([name, value]) => `${name}=${value}`).join(" ");
+const visitDetail = (row) => `${row.visitor} from ${row.address}${row.seconds === null ? "" : `, for ${age(row.seconds)}`}`;
 const lastSeen = (device) => device.last_seen ? ago(device.last_seen) : "now";
 
 function change(method, device, suffix, body) {
@@ -51,7 +52,10 @@ function revoke(device) {
 }
 
 function endpointLinks(device) {
-  const links = device.endpoints.slice(0, LINKS_MAX).map((name) => element("a", { href: linkTo("endpoint", { name: withTenant(device, name) }) }, name));
+  const links = device.endpoints.slice(0, LINKS_MAX).map((name) => {
+    const key = withTenant(device, name);
+    return element("a", { href: linkTo("endpoint", { name: key }) }, withAlias(name, aliasOf(key).split("/").at(-1)));
+  });
   const others = device.endpoints.length - links.length;
   return others ? [...links, `and ${number(others)} more`] : links;
 }
@@ -69,16 +73,16 @@ function history(device) {
   const key = deviceKey(device);
   const shortName = (row) => row.subject === key ? "" : row.subject.replace(key, "…");
   const lists = [
-    { name: "Latest events", path: "events", detail: eventDetail },
-    session.mayChange && { name: "Latest visits", path: "visits", detail: (row) => row.detail },
+    { name: "Latest events", path: "events", rows: (items) => items, detail: eventDetail },
+    session.mayChange && { name: "Latest visits", path: "visits", rows: visitRows, detail: visitDetail },
   ].filter(Boolean);
   const box = element("div", { id: "device-history", className: "cards" });
-  function show({ name, path, detail }) {
+  function show({ name, path, rows: rowsOf, detail }) {
     // A late answer for the other list finds its place gone.
     const place = element("p", { className: "hint" }, "Loading…");
     box.replaceChildren(place);
     api("GET", `${path}?${new URLSearchParams({ subject: key, limit: HISTORY_MAX })}`).then(({ items }) => {
-      const rows = items.map((row) => ({ cells: [moment(row.time), shortName(row), row.event, detail(row)], title: row.subject }));
+      const rows = rowsOf(items).map((row) => ({ cells: [moment(row.time), shortName(row), row.state ?? row.event, detail(row)], title: row.subject }));
       if (rows.length) place.replaceWith(plainTable(name, ["Time", "Endpoint", "Event", "Detail"], rows));
       else place.replaceChildren(`No ${path}.`);
     }, (error) => place.replaceChildren(`Can't read the ${path}: ${error.reason}.`));

@@ -1,7 +1,7 @@
 // The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, or without an agent from the server's
 // explanation. They are read only for the endpoints in sight.
 
-import { api, ask, nodeLabel } from "./client.js";
+import { api, ask, endpointLabel, nodeLabel } from "./client.js";
 import { drawHistory } from "./events.js";
 import { WEIGHTS } from "./health.js";
 import { addRule, changeRule, removeRule } from "./rules.js";
@@ -108,10 +108,10 @@ function firstAddress(row) {
 const stateWithAge = (row) => row.state + (row.since === null ? "" : ` for ${age(row.since)}`);
 
 const nameAndState = [
-  { name: "Endpoint", value: (row) => row.key, kind: () => "name", title: (row) => row.key, link: (row) => linkTo("endpoint", { name: row.key }) },
+  { name: "Endpoint", value: (row) => row.key, text: (row) => endpointLabel(row.key), kind: () => "name", title: (row) => endpointLabel(row.key), link: (row) => linkTo("endpoint", { name: row.key }) },
   { name: "State", value: (row) => WEIGHTS[row.mark] + row.share, text: (row) => row.state, kind: (row) => `badge ${row.mark}`, title: (row) => row.text, isRanked: true },
 ];
-const listOptions = { sortBy: 1, descending: true, searched: (row) => [row.key, row.state, row.text, row.cause ?? ""], empty: "No agent has connected." };
+const listOptions = { sortBy: 1, descending: true, searched: (row) => [endpointLabel(row.key), row.state, row.text, row.cause ?? ""], empty: "No agent has connected." };
 
 const list = new Table($("endpoints"), "Endpoints: addresses, owners and access", [
   nameAndState[0],
@@ -204,7 +204,7 @@ function drawHeading(key, row) {
   const { explanation, rule } = guarded;
   const access = row ? accessText(row) ?? "" : serverAccessOf(explanation?.ways ?? []);
   const isProtected = access.startsWith("protected");
-  setText($("endpoint-title"), key);
+  setText($("endpoint-title"), endpointLabel(key));
   setLink($("endpoint-visits"), linkTo("visits", { subject: key }));
   $("endpoint-state").className = `badge ${row?.mark ?? ""}`;
   setText($("endpoint-state").firstChild, !row ? "no node lists this endpoint" : stateWithAge(row));

@@ -1,7 +1,7 @@
 // The list of events, and an endpoint's history with its bar of the last 30 days.
 
-import { api, nodeLabel } from "./client.js";
-import { ApiTable, Table, age, element, listed, moment, setText, withMoments } from "./tables.js";
+import { api, nodeLabel, withAlias } from "./client.js";
+import { ApiTable, Table, age, element, listed, moment, setLink, setText, withMoments } from "./tables.js";
 import { linkTo } from "./views.js";
 
 const MONTH = 30 * 86_400_000;
@@ -13,7 +13,7 @@ const VERBS = {
   add: "added", apply: "applied", backup: "backed up", change: "changed", close: "closed", create: "created", forget: "forgotten",
   invite: "invited", key: "key issued", put: "saved", reload: "reloaded", remove: "removed", renew: "renewed", replace: "replaced",
   revoke: "revoked", share: "shared", token: "token issued", join: "admitted", drain: "drain set",
-  name: "named", unname: "alias removed", update: "update ordered", revert: "revert ordered",
+  name: "named", unname: "alias removed", reach: "given reach", grant: "granted", withdraw: "withdrawn", update: "update ordered", revert: "revert ordered",
   upgrade: "upgrade requested", "upgrade-refused": "upgrade refused",
 };
 
@@ -54,8 +54,7 @@ function unwatchedRow({ start, end }) {
 /** A node's text, with the host name after each ID in "node A" or "nodes A, B". */
 const withHosts = (text) => text.replace(/(?<=\bnode |\bnodes (?:[^\s,]+, )*)[^\s,;:]+(?![^\s,;:]| \()/g, nodeLabel);
 
-/** An agent may give its endpoint any name, so an alias never stands alone. */
-export const subjectLabel = (row) => row.alias ? `${row.subject} (${row.alias})` : row.subject;
+export const subjectLabel = (row) => withAlias(row.subject, row.alias);
 
 export const eventDetail = (row) => row.event === "changed" ? sentence(row) : withHosts(withMoments(row.detail));
 
@@ -65,8 +64,33 @@ const subject = { name: "Subject", text: (row) => isOfEndpoint(row) || row.alias
 const event = { name: "Event", text: (row) => row.event, kind: (row) => `badge ${MARKS[row.event] ?? ""}` };
 const detail = { name: "Detail", text: eventDetail, kind: () => "cause wide", title: (row) => row.cause };
 
+/** A list of events or visits. It says what the server has taken the name for. */
+export class HistoryTable extends ApiTable {
+  constructor(section, ...rest) {
+    super(section, ...rest);
+    this.note = element("p", { className: "hint searched", role: "status", hidden: true }, element("span"), " ", element("a"));
+    section.querySelector(".scroll").before(this.note);
+  }
+
+  read(page) {
+    if (!this.page) this.describe(page.searched);
+    return page.items ?? [];
+  }
+
+  describe(searched) {
+    this.note.hidden = !searched;
+    if (!searched) return;
+    const { kind, name, known, owned_since: since, has_earlier: hasEarlier } = searched;
+    const [text, link] = this.note.children;
+    const meaning = `Searched for the ${kind === "text" ? "name" : kind} ${name}${since ? `, from ${moment(since)} on` : ""}.`;
+    setText(text, known ? meaning : `No tenant, user or device is called ${name}, and the history has nothing with that name.`);
+    setText(link, hasEarlier ? "Show what came before its present owner" : "");
+    setLink(link, hasEarlier && linkTo(this.view.id, { ...this.query, until: since }));
+  }
+}
+
 export const eventTables = {
-  events: new ApiTable($("events"), "events", "Outages, problems and changes", [time, subject, event, detail], "Nothing has happened yet."),
+  events: new HistoryTable($("events"), "events", "Outages, problems and changes", [time, subject, event, detail], "Nothing has happened yet."),
   history: new Table($("history"), "The endpoint's events", [time, event, detail], { descending: true, pageSize: 15, empty: "No events." }),
 };
 
@@ -164,7 +188,7 @@ export async function drawHistory(key) {
   if (shown.key === key && performance.now() < shown.due) return;
   const reading = { ...(shown.key === key && shown), key, due: Infinity };
   shown = reading;
-  const page = await api("GET", `events?${new URLSearchParams({ subject: key, limit: 500 })}`).catch((error) => ({ error }));
+  const page = await api("GET", `events?${new URLSearchParams({ subject: key, literal: true, limit: 500 })}`).catch((error) => ({ error }));
   reading.due = performance.now() + KEPT;
   if (shown !== reading) return;
   reading.page = null;

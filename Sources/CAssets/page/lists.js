@@ -1,6 +1,6 @@
 // The tables of what changes seldom: routes and ports.
 
-import { nodeLabel } from "./client.js";
+import { endpointLabel, nodeLabel } from "./client.js";
 import { endpointKey } from "./health.js";
 import { Table, age, moment } from "./tables.js";
 import { linkTo } from "./views.js";
@@ -8,6 +8,7 @@ import { linkTo } from "./views.js";
 const CLAIM_MARKS = { active: "good", held: "warning", blocked: "bad" };
 const PORT_MARKS = { "open": "good", "no agent": "warning", "closed": "bad" };
 
+const label = (row) => endpointLabel(endpointKey(row) ?? "");
 const endpointLink = (row) => row.endpoint && linkTo("endpoint", { name: endpointKey(row) });
 
 export function portTable(section) {
@@ -15,7 +16,7 @@ export function portTable(section) {
     { name: "Address", value: (row) => row.address, kind: () => "name long" },
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${PORT_MARKS[row.state] ?? ""}` },
     { name: "Route", value: (row) => row.route },
-    { name: "Endpoint", value: (row) => row.endpoint, kind: () => "name", link: endpointLink },
+    { name: "Endpoint", value: (row) => row.endpoint, text: (row) => endpointLabel(row.endpoint ?? ""), kind: () => "name", link: endpointLink },
     { name: "TLS", value: (row) => row.tls },
     { name: "Node", value: (row) => nodeLabel(row.node), kind: () => "name" },
   ], { searched: (row) => [row.address, row.state, row.route, row.endpoint, nodeLabel(row.node)] });
@@ -25,8 +26,8 @@ export function routeTable(section) {
   return new Table(section, "Configured routes, and the hosts and ports that agents have claimed", [
     { name: "Name", value: (row) => row.name, kind: () => "name long", title: (row) => row.name },
     { name: "Type", value: (row) => row.type },
-    { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row), link: endpointLink },
+    { name: "Endpoint", value: (row) => endpointKey(row), text: label, kind: () => "name", title: label, link: endpointLink },
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${moment(row.held_until)}` : "" },
     { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
-  ], { searched: (row) => [row.name, endpointKey(row), row.state], empty: "There are no routes, and no agent has claimed a host or port." });
+  ], { searched: (row) => [row.name, label(row), row.state], empty: "There are no routes, and no agent has claimed a host or port." });
 }

@@ -1,9 +1,9 @@
 // Users and tenants: their lists, and the changes that an admin can make.
 
-import { api, session } from "./client.js";
+import { api, endpointLabel, session } from "./client.js";
 import { confirmChange, plainTable, showDetails, words } from "./dialog.js";
 import { troubledEndpoints } from "./endpoints.js";
-import { ApiTable, ago, day, element, listed, plural, stateColumn } from "./tables.js";
+import { ApiTable, ago, day, element, listed, moment, plural, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
 import { historyLinks } from "./visits.js";
 
@@ -30,7 +30,7 @@ function ownerState(owns) {
       return `${plural(all.filter((one) => one.state === all[0].state).length, "endpoint")} ${all[0].state}`;
     },
     kind: (row) => troubled(row).length ? `badge ${troubled(row)[0].mark}` : usual.kind(row),
-    title: (row) => row.problem || listed(troubled(row).map((one) => `${one.key}: ${one.text}`), 3),
+    title: (row) => row.problem || listed(troubled(row).map((one) => `${endpointLabel(one.key)}: ${one.text}`), 3),
   };
 }
 
@@ -71,8 +71,11 @@ const userFields = (user) => [
   { name: "reach", label: "Reach", value: user.reach?.join(", ") ?? "", hint: "Others' private endpoints, such as ada-db or pump-*. For a tenant's, acme/*; for every tenant's, */box-*." },
   { name: "max_endpoints", label: "Endpoints at once", type: "number", min: 1, required: true, value: user.max_endpoints ?? 10 },
 ];
+/** Sending the list also ends the reach that has a time limit. */
+const changesReach = (user, text) => words(text).join() !== user.reach?.join();
 function userSettings(user, { note, email, hosts, ports, reach, max_endpoints }) {
-  const settings = { note, hosts: words(hosts), ports: words(ports), reach: words(reach), max_endpoints: Number(max_endpoints) };
+  const settings = { note, hosts: words(hosts), ports: words(ports), max_endpoints: Number(max_endpoints) };
+  if (changesReach(user, reach)) settings.reach = words(reach);
   return email.trim() === (user.email ?? "") ? settings : { ...settings, email: email.trim() };
 }
 const inviteOf = (name, invite) => ({
@@ -103,12 +106,28 @@ function changeUser(user) {
     effect(values) {
       const losses = [["hosts", "tunnels that need the host"], ["ports", "tunnels that need the port"], ["reach", "connections to"]]
         .flatMap(([name, what]) => removed(user, values, name).map((one) => `${what} ${one}`));
+      const timed = changesReach(user, values.reach) ? user.timed_reach ?? [] : [];
+      losses.push(...timed.filter((one) => !words(values.reach).includes(one.reach)).map((one) => `connections to ${one.reach}`));
       if (user.email && values.email.trim().toLowerCase() !== user.email) losses.push(`connections as ${user.email}`);
       return `${losses.length ? `This closes the user's ${listed(losses, 8)}. ` : ""}The user needs no new invite.`;
     },
     send: (values) => update("PATCH", "users", user, { ...userSettings(user, values), ...limitSettings(user, values) }),
   });
 }
+
+function grantReach(user) {
+  confirmChange({
+    title: `Temporary reach for ${user.name}`, verb: "Grant", done: `Gave ${user.name} temporary reach.`,
+    fields: [
+      { name: "reach", label: "Reach", required: true, hint: "Endpoints such as acme/ssh or pump-*." },
+      { name: "expires_in", label: "Ends", choices: [[3600, "in an hour"], [4 * 3600, "in 4 hours"], [DAY, "in a day"], [7 * DAY, "in a week"], [30 * DAY, "in 30 days"]] },
+    ],
+    effect: () => "At that time, the user's connections to these endpoints close. Other reach stays.",
+    send: (values) => update("POST", "users", user, { reach: words(values.reach), expires_in: Number(values.expires_in) }, "/reach"),
+  });
+}
+
+const allReach = (user) => [...user.reach.map(endpointLabel), ...(user.timed_reach ?? []).map((one) => `${endpointLabel(one.reach)} until ${moment(one.expires)}`)];
 
 function inviteAgain(user) {
   confirmChange({
@@ -118,17 +137,17 @@ function inviteAgain(user) {
   });
 }
 
-const lastSeen = (user) => user.online.length ? "now" : ago(user.last_seen);
+const lastSeen = (user) => user.online.length || user.state === "online" ? "now" : ago(user.last_seen);
 
 function showUser(user) {
   const closing = user.online.length ? `${plural(user.online.length, "endpoint")} (${listed(user.online, 10)})` : "";
   showDetails(user.name, {
     "State": userState.value(user), "Problem": userState.title(user), "Note": user.note, "Email": user.email,
     "Online": listed(user.online, 50), "May serve": user.endpoints.join(", "),
-    "Hosts": user.hosts.join(", "), "Ports": user.ports.join(", "), "Reach": user.reach.join(", "), "Last seen": lastSeen(user),
+    "Hosts": user.hosts.join(", "), "Ports": user.ports.join(", "), "Reach": allReach(user).join(", "), "Last seen": lastSeen(user),
     ...Object.fromEntries(VISITOR_LIMITS.map(([name, label]) => [label, user[name] && `at most ${user[name]}`])),
     "Invited": day(user.created), "Expires": day(user.expires) || "never", "History": historyLinks(user.name),
-  }, [["Change", () => changeUser(user)], ["New invite", () => inviteAgain(user)], ...endings("users", user, closing, ["Revoke", "Revoked"])]);
+  }, [["Change", () => changeUser(user)], ["Temporary reach", () => grantReach(user)], ["New invite", () => inviteAgain(user)], ...endings("users", user, closing, ["Revoke", "Revoked"])]);
 }
 
 export function userTable() {
@@ -139,7 +158,7 @@ export function userTable() {
     { name: "Online", value: (row) => listed(row.online, 2), kind: () => "name wide", link: (row) => row.online.length && linkTo("endpoints", { search: row.name }) },
     { name: "Hosts and ports", value: (row) => listed([...row.hosts, ...row.ports], 2), kind: () => "name minor" },
     { name: "Email", value: (row) => row.email, kind: () => "name long minor" },
-    { name: "Reach", value: (row) => listed(row.reach, 2), kind: () => "name minor" },
+    { name: "Reach", value: (row) => listed(allReach(row), 2), kind: () => "name minor" },
     { name: "Last seen", value: lastSeen, kind: () => "minor" },
     { name: "Expires", value: (row) => day(row.expires) || "never", kind: () => "minor" },
     noteColumn,
@@ -219,6 +238,16 @@ async function tokenList(tenant) {
   return list;
 }
 
+/** The users who may reach the tenant. */
+async function reachList(tenant) {
+  const list = element("div", { id: "reached-by" });
+  await api("GET", pathOf("tenants", tenant)).then(({ reached_by: items = [] }) => {
+    const rows = items.map(({ user, reach, expires }) => ({ cells: [user, endpointLabel(reach), moment(expires) || "no end"], title: reach }));
+    list.append(rows.length ? plainTable("Users with reach", ["User", "May reach", "Until"], rows) : element("p", {}, "No user may reach this tenant."));
+  }, (error) => list.append(`Can't read who may reach it: ${error.reason}.`));
+  return list;
+}
+
 async function showTenant(tenant) {
   const closing = tenant.endpoints_online ? plural(tenant.endpoints_online, "endpoint") : "";
   showDetails(tenant.name, {
@@ -227,7 +256,7 @@ async function showTenant(tenant) {
     "History": historyLinks(tenant.name),
   }, tenant.read_only ? [] : [
     ["Change", () => changeTenant(tenant)], ["New token", () => makeToken(tenant)], ...endings("tenants", tenant, closing, ["Remove", "Removed"]),
-  ], await tokenList(tenant));
+  ], ...await Promise.all([reachList(tenant), tokenList(tenant)]));
 }
 
 export function tenantTable() {

@@ -248,6 +248,9 @@ export class ApiTable extends Table {
 
   refresh() { if (!this.isAsking && performance.now() >= this.due) this.draw(); }
 
+  /** The rows for a page of the API. */
+  read({ items = [] }) { return items; }
+
   async draw() {
     this.isOutdated = this.isAsking;
     if (this.view.closest("[hidden]") || this.isAsking) return;
@@ -255,13 +258,14 @@ export class ApiTable extends Table {
     this.isAsking = true;
     const [start, after] = [performance.now(), this.cursors[this.page]];
     const query = new URLSearchParams({ ...this.query, ...this.fixedQuery, limit: this.pageSize, ...after && { after } });
-    const { items = [], total, next, missing_nodes: missing = [], error } = await api("GET", `${this.path}?${query}`).catch((error) => ({ error }));
+    const page = await api("GET", `${this.path}?${query}`).catch((error) => ({ error }));
+    const { items = [], total, next, missing_nodes: missing = [], error } = page;
     this.isAsking = false;
     this.due = start + Math.min(30_000, (performance.now() - start) * 30);
     if (this.isOutdated) return this.draw();
     if (!error && !items.length && this.page) return this.turn(this.page - 1);
     if (next) this.cursors[this.page + 1] = next;
-    this.drawPage(items, total, Boolean(next), error ? `Can't read the list: ${error.reason}.` : Object.keys(this.query).length ? "No matches." : this.empty);
+    this.drawPage(this.read(page), total, Boolean(next), error ? `Can't read the list: ${error.reason}.` : Object.keys(this.query).length ? "No matches." : this.empty);
     setText(this.count, [total !== undefined && number(total), missing.length && `no answer from ${listed(missing.map(nodeLabel), 3)}`].filter(Boolean).join("; "));
   }
 }

@@ -1,6 +1,5 @@
 // Reads the inventories of all nodes, and gives orders through the API.
 
-internal import Glibc
 internal import PikoBase
 internal import PikoConfig
 internal import PikoDocuments
@@ -101,9 +100,9 @@ final class FleetClient {
         try ClusterNodes.get("/status/devices" + (page.map { "/\($0)" } ?? ""), from: node, config)
     }
 
-    /// Gives the order for these devices to a node. Returns the devices that it reached.
+    /// Gives the order for these devices to a node. Returns the devices at which a later order has replaced it.
     func give(_ order: FleetOrder, for keys: [String], at node: String) throws(CommandFailure) -> [String] {
-        var (reached, rest) = ([String](), keys[...])
+        var (replaced, rest) = ([String](), keys[...])
         while !rest.isEmpty {
             var room = Self.orderBytesMax - order.json.documentBytes.count
             let count = rest.prefix(100).count { key in
@@ -116,22 +115,15 @@ final class FleetClient {
             var request = DeviceOrder()
             request.node = node
             request.order = batch.json
-            reached += DeviceOrderAnswer(try post(request)).reached
+            replaced += DeviceOrderAnswer(try call(.post, "orders", request.json)).replaced
         }
-        return reached
+        return replaced
     }
 
     /// Removes an offline device from every node's list.
     func forget(_ device: DeviceView) throws(CommandFailure) {
         let path = "devices/\(PercentText.encode(device.name))?" + PercentText.query([("tenant", device.tenant ?? "")])
         if let failure = Receipt(try call(.delete, path, nil)).nodes?.failure { throw CommandFailure(VisibleText.escaping(failure)) }
-    }
-
-    /// A node that is being upgraded fails an order for a moment. A device carries out a repeated order only once.
-    private func post(_ request: DeviceOrder) throws(CommandFailure) -> JSONValue {
-        if let answer = try? call(.post, "orders", request.json) { return answer }
-        usleep(200_000)
-        return try call(.post, "orders", request.json)
     }
 
     /// The command adds the program's name to every failure itself.

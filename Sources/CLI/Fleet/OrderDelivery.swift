@@ -68,14 +68,15 @@ struct OrderDelivery {
     }
 
     private mutating func sendToNext() {
-        send(to: progress.next)
+        let devices = progress.next
         progress.startNext(at: SystemClock.now)
+        send(to: devices)
     }
 
     private mutating func send(to devices: [String]) {
         for (node, group) in Dictionary(grouping: devices, by: { nodes[$0] ?? "" }) {
             do throws(CommandFailure) {
-                _ = try client.give(order, for: group, at: node)
+                for key in try client.give(order, for: group, at: node) { progress.noteReplaced(key) }
                 failures[node] = nil
             } catch {
                 failures[node] = error

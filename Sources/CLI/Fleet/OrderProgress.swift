@@ -63,7 +63,7 @@ struct OrderProgress {
     /// An order is lost if its device reconnects. And a new program starts without it, though the old one has reported it.
     var needingRepeat: [String] { running.filter { changesProgram || !$0.value.hasReported }.map(\.key) }
 
-    /// Call it once the order has gone to `next`.
+    /// Call it when the order goes to `next`.
     mutating func startNext(at now: Instant) {
         for key in next {
             queue.removeFirst()
@@ -82,6 +82,13 @@ struct OrderProgress {
             device.deadline = now + (device.needsDownload ? Self.downloadTimeout : timeout)
         }
         running[key] = device
+    }
+
+    /// The devices that still wait get no order, because it would be the later one there.
+    mutating func noteReplaced(_ key: String) {
+        guard running[key] != nil else { return }
+        finish(key, Outcome(kind: .failed, detail: "replaced by a later order"))
+        queue = []
     }
 
     /// Fails the devices whose time is over.

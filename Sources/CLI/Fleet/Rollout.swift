@@ -26,6 +26,10 @@ struct Rollout {
     /// What became of each device so far.
     private var results: [String: (result: Result, detail: String)] = [:]
     private var aliases: [String: String] = [:]
+    /// How many of the unchanged devices no step counts.
+    private var exemptCount = 0
+    /// They get the order before the first step, and are unchanged if they carry it out.
+    private var presumed: [DeviceView] = []
 
     init(_ goal: RolloutGoal, _ config: FleetToolConfig) throws(CommandFailure) {
         guard config.isForAll || !config.labels.isEmpty || !config.devices.isEmpty else {
@@ -46,7 +50,7 @@ struct Rollout {
             let pause = UInt32(2 + min(20 * ((SystemClock.now - started) / .seconds(1)), 60))
             if results.isEmpty { throw CommandFailure("no enrolled device matches; see piko fleet list") }
             // Devices that return later follow the same steps, because those that went before may have been none.
-            guard try roll(ready), config.waits, count(.offline) > 0, count(.notStarted) == 0 else { break }
+            guard try confirmPresumed(), try roll(ready), config.waits, count(.offline) > 0, count(.notStarted) == 0 else { break }
             if !isWaiting { Output.complain("waiting for \(Self.phrase(count(.offline), "offline device"))\n") }
             isWaiting = true
             sleep(pause)
@@ -107,7 +111,10 @@ struct Rollout {
             // A revoked device never returns, so no repeat could finish the job.
             if goal.needsOfflineDevices, device.state == .revoked, config.devices.isEmpty { continue }
             aliases[device.key] = device.alias
-            if goal.isReached(by: device) {
+            let standing = goal.standing(of: device)
+            if standing == .exempt { exemptCount += 1 }
+            if standing == .presumed { presumed.append(device) }
+            if standing != .missing {
                 results[device.key] = (.unchanged, "")
             } else if !device.takesOrders {
                 results[device.key] = (.offline, "")
@@ -122,11 +129,20 @@ struct Rollout {
         return ready.filter { !$0.hasFailedLastOrder } + ready.filter(\.hasFailedLastOrder)
     }
 
+    /// Returns false if one of them failed.
+    private mutating func confirmPresumed() throws(CommandFailure) -> Bool {
+        let devices = exchange(&presumed, with: [])
+        if devices.isEmpty { return true }
+        let outcomes = try deliver(to: devices, title: "without an update")
+        for device in devices where results[device.key]?.result == .done { results[device.key] = (.unchanged, "") }
+        return !outcomes.contains(.failed)
+    }
+
     /// Returns false if a step failed.
     private mutating func roll(_ ready: [DeviceView]) throws(CommandFailure) -> Bool {
         let steps = config.steps.isEmpty ? ["5%", "100%"] : config.steps
         // Devices that have reached the goal count towards each step, so that running the command again changes nothing more.
-        var reached = count(.unchanged) + count(.done)
+        var reached = count(.unchanged) - exemptCount + count(.done)
         let total = reached + ready.count
         var rest = ready[...]
         for (index, step) in steps.enumerated() {

@@ -7,8 +7,11 @@ import PikoCrypto
 import PikoFleet
 import PikoHelpers
 import PikoJSON
+import PikoReactor
 import PikoTelemetry
 import PikoText
+import PikoTransport
+import PikoTunnels
 import PikoWire
 
 enum RolloutFiles {
@@ -74,26 +77,46 @@ enum RolloutFiles {
     /// Devices may reach a host that this machine can't, so only a clear answer refuses the URL.
     private static func check(url text: String, in file: String) throws(CommandFailure) {
         guard let url = FetchURL(text) else { throw CommandFailure("\(file): line 1: \(text) is not a valid URL") }
-        let status: Int
-        do throws(CommandFailure) {
-            status = try firstByte(of: url).status
+        var trail = DownloadTrail(url)
+        do {
+            while true {
+                let (response, sender) = try firstByte(at: trail)
+                guard DownloadTrail.isRedirect(response.status) else { return try judge(response.status, of: text) }
+                try trail.follow(response.header("location"), from: sender)
+            }
         } catch {
-            return Output.complain("warning: cannot check \(text) from this machine: \(Diagnosis.plain(error.message))\n")
+            if let refusal = error as? DownloadTrail.Refusal { throw CommandFailure("\(file): \(text): \(refusal.reason)") }
+            if let failure = error as? CommandFailure { throw CommandFailure("\(file): \(failure.message)") }
+            if let failure = error as? RequestFailure, case .dial(.refused(let reason)) = failure {
+                throw CommandFailure("\(file): \(text): \(reason)")
+            }
+            Output.complain("warning: cannot check \(text) from this machine: \(Diagnosis.plain("\(error)"))\n")
         }
-        let answer = "\(text) answers \(status)"
+    }
+
+    private static func judge(_ status: Int, of url: String) throws(CommandFailure) {
+        let answer = "\(url) answers \(status)"
         switch status {
-        case 200, 206: return
-        case 300..<400: throw CommandFailure("\(file): \(answer), and devices follow no redirect; sign the final URL")
-        case 401: throw CommandFailure("\(file): \(answer), and devices send no credentials; make the folder public")
-        case 404, 410: throw CommandFailure("\(file): \(answer); put the program there, or sign another URL")
+        case 206: return
+        case 200: throw CommandFailure("\(answer): \(DownloadTrail.noRanges)")
+        case 401: throw CommandFailure("\(answer), and devices send no credentials; make the folder public")
+        case 300..<400, 404, 410: throw CommandFailure("\(answer); put the program there, or sign another URL")
         default: Output.complain("warning: \(answer) to this machine\n")
         }
     }
 
-    private static func firstByte(of url: FetchURL) throws(CommandFailure) -> ClientResponse {
-        var host = StatusConfig()
-        host.url = url.server
-        let questioner = try Questioner(within: .seconds(5), answerBytesMax: 65_536)
-        return try questioner.get(url.target, from: url.server, secure: try StatusCommand.secure(host), fields: ["Range: bytes=0-0"])
+    /// Returns as soon as the head has arrived, because a server without ranges sends the whole program.
+    private static func firstByte(at trail: DownloadTrail) throws -> (ClientResponse, sender: IPAddress?) {
+        let server = trail.url.server
+        var client = try BlockingClient(within: .seconds(5), bytesMax: UpdateText.programBytesMax)
+        client.isPublicOnly = trail.isPublicOnly
+        let channel = try client.connect(to: server, tls: server.isSecure ? try TLSContext(clientTrusting: .system) : nil)
+        defer { channel.abort() }
+        let sender = channel.peer?.ip
+        let http = HTTPClient(client.loop, deadline: client.deadline, bytesMax: UpdateText.programBytesMax)
+        http.headBytesMax = DownloadTrail.headBytesMax
+        http.isEnough = { _ in true }
+        let fields = ["User-Agent: piko/\(BuildInfo.version)", "Range: bytes=0-0"]
+        return (try http.wait(for: ClientRequest(.get, trail.url.target, host: server.authority, fields: fields), over: channel), sender)
     }
 }

@@ -1,9 +1,21 @@
 // What a rollout brings about on each device: a file of listeners, a signed program, or the installed program. Pure.
 
+import PikoCrypto
 import PikoDocuments
 import PikoFleet
+import PikoText
 
 enum RolloutGoal {
+    /// Where a device stands, by its last report.
+    enum Standing {
+        case reached
+        /// It seems to have reached the goal, but only the order can prove that.
+        case presumed
+        /// Its package is new enough. It proves nothing about the signed program, so no step counts it.
+        case exempt
+        case missing
+    }
+
     case listeners(file: String, digest: String)
     case update(SignedUpdate, UpdateText)
     case revert
@@ -37,19 +49,22 @@ enum RolloutGoal {
         }
     }
 
-    func isReached(by device: DeviceView) -> Bool {
+    func standing(of device: DeviceView) -> Standing {
         let report = device.updateReport
         switch self {
         case .listeners(_, let digest):
-            return device.config == digest
-        case .update(_, let text):
-            if report?.state == .kept { return report?.serial == text.serial && report?.kept == text.version }
+            return device.config == digest ? .reached : .missing
+        case .update(let update, let text):
+            if report?.state == .kept { return report?.signed == Hex.encode(SHA256.hash(update.stored)) ? .reached : .missing }
             // The installed program runs, and a device never trades it for one that is not newer.
-            guard report?.state == nil || report?.state == .notRunning else { return false }
+            guard report?.state == nil || report?.state == .notRunning else { return .missing }
             let installed = report?.installed ?? device.version.split(separator: "/").last.flatMap { ProgramVersion($0) }
-            return installed.map { $0 >= text.version } ?? false
+            guard let installed, installed >= text.version else { return .missing }
+            return .exempt
         case .revert:
-            return report?.state == nil
+            // No report shows a failed program, a part, or an update that is on its way.
+            if report?.state != nil { return .missing }
+            return device.takesOrders ? .presumed : .reached
         }
     }
 

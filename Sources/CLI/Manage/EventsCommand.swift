@@ -1,27 +1,25 @@
 // `piko events`: what has happened in the cluster.
 
-import PikoBase
 import PikoConfig
 import PikoDocuments
 import PikoHelperJobs
 import PikoHelpers
 import PikoJSON
-import PikoReactor
-import PikoText
 import PikoWire
 
 enum EventsCommand {
-    private static let usualLimit = 200
-    private static let pageSize = 500
     private static let columns = ["time", "subject", "event", "detail"]
     private static let listing = Listing(
         [ListingField("time", "Time (UTC)", kind: .exactTime), "subject", "event"], remark: ListingField("detail", kind: .sentenceWithJSON))
+    private static let visitListing = Listing([
+        ListingField("start", "Start (UTC)", kind: .exactTime), "subject", "visitor", "state", ListingField("seconds", "Length"), "address",
+    ])
 
     static let events = ManageCommand.spec(
         "events", "Show outages, problems, changes and visits.",
         """
         Lists up to 30 days of events from all nodes, the latest last. Times are in UTC. With --visits or --open, SUBJECT may also be \
-        a login's address or a token's holder.
+        a login's address or a token's holder. A list of visits has each one that overlaps the period.
         """,
         arguments: [
             ArgumentSpec(name: "SUBJECT", help: "A tenant, user, fleet, device, endpoint or node. By default, all.", isOptional: true)
@@ -29,13 +27,17 @@ enum EventsCommand {
         flags: [
             FlagSpec(name: "visits", placeholder: "BOOL", isTruth: true, help: "Show who was connected instead."),
             FlagSpec(name: "open", placeholder: "BOOL", isTruth: true, help: "Show who is connected now instead."),
-            FlagSpec(name: "since", placeholder: "DURATION", defaultText: "720h", help: "How far to look back."),
-            FlagSpec(name: "limit", placeholder: "NUMBER", defaultText: "\(usualLimit)", help: "Show at most this many events."),
+            FlagSpec(name: "since", placeholder: "TIME", help: "The period's start: a date, a time, or how long ago, such as 3h."),
+            FlagSpec(name: "until", placeholder: "TIME", help: "The period's end, written likewise. A date means the start of that day."),
+            FlagSpec(
+                name: "limit", placeholder: "NUMBER",
+                help: "Show only the latest rows. By default \(HistoryReader.usualLimit), but all for CSV and with --since."),
             FlagSpec(name: "test", placeholder: "BOOL", isTruth: true, help: "Send a test message to events.url instead."),
         ],
         ExampleSpec("piko events acme --since 3h", "See what has happened to a customer:"),
         ExampleSpec("piko events acme/web", "Or to one of its endpoints:"),
         ExampleSpec("piko events --visits acme --since 24h", "See who has been on a customer's devices:"),
+        ExampleSpec("piko events --visits acme --since 2026-11-01 --until 2026-11-08 -o csv", "Export a week for an auditor:"),
         ExampleSpec("piko events --open", "See who is connected now:"),
         ExampleSpec("piko events --test", "Try the webhook:"))
 
@@ -46,72 +48,65 @@ enum EventsCommand {
         if isTest, wantsVisits || isOpen { throw CommandFailure("piko: --test can't be combined with --visits or --open") }
         if isTest { return command.print(try command.client.call(.post, "events/test"), saying: "The webhook has accepted the message.") }
 
-        let span: Duration = try command.value("since") ?? .days(30)
-        guard span > .zero else { throw CommandFailure("piko: --since: must be positive, such as 3h") }
-        let since = DateTime(UnixTime(nanoseconds: SystemClock.unixNanoseconds) - span)
-        if wantsVisits || isOpen { return try listVisits(command, since: since, isOpen: isOpen) }
+        return wantsVisits || isOpen ? try listVisits(command, isOpen: isOpen) : try listEvents(command)
+    }
 
-        let found = EventPage(try fetch(command, "events", [("since", since.text)]))
-        let table = EventTable(page: found, since: since)
-        let rows = command.format == .table ? table.rows : found.items.reversed().map { $0.json }
-        let status = command.print(rows: rows, columns: columns, listing: listing, ifEmpty: table.textWithoutRows)
-        if command.format == .table, found.items.isEmpty, isNameUnknown(command) {
-            Output.complain("The whole history has no event with that name.\nA tenant's endpoint is written TENANT/ENDPOINT.\n")
+    private static func listEvents(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
+        var reader = try HistoryReader(command, of: "events")
+        let isTable = command.format == .table
+        let limit = reader.limit ?? .max
+        var spool = RowSpool()
+        var oldest: DateTime?
+        try reader.read { item in
+            guard spool.count < limit else { return false }
+            let time = VisitRows.time(of: item)
+            spool.add(isTable ? EventTable.aliased(item) : item, at: time)
+            oldest = DateTime(UnixTime(seconds: time / 1_000))
+            return true
         }
-        warnOfGaps(command, next: found.next, missingNodes: found.missingNodes, of: "events")
+        try reader.introduce()
+        var period = reader.period
+        if reader.isCut, let oldest { period = oldest..<max(oldest, period.upperBound) }
+        let table = EventTable(page: EventPage(reader.page), period: period, oldest: oldest)
+        for row in isTable ? table.rows : [] { spool.add(row.json, at: row.time) }
+        let status = spool.print(with: command, columns: columns, listing: listing, ifEmpty: table.textWithoutRows)
+        reader.conclude()
         return status
     }
 
-    private static func listVisits(_ command: ManageCommand, since: DateTime, isOpen: Bool) throws(CommandFailure) -> Int32 {
-        var query: [(String, String)] = isOpen ? [("open", "true")] : []
-        if command.text("since") != nil { query.append(("since", since.text)) }
-        let found = VisitPage(try fetch(command, "visits", query))
-        let rows = found.items.reversed().map { command.format == .table ? EventTable.aliased($0.json) : $0.json }
-        let hint = (isOpen ? "Nobody is connected." : "No visits.") + " Only users, logins and tokens with a holder are recorded."
-        let status = command.print(rows: rows, columns: columns, listing: listing, ifEmpty: hint)
-        if rows.isEmpty, isNameUnknown(command), !hasVisits(command) {
-            Output.complain("The whole history has nothing with that name.\nA tenant's endpoint is written TENANT/ENDPOINT.\n")
+    private static func listVisits(_ command: ManageCommand, isOpen: Bool) throws(CommandFailure) -> Int32 {
+        var reader = try HistoryReader(command, of: "visits")
+        let format = command.format
+        let limit = reader.limit ?? .max
+        var spool = RowSpool()
+        var rows = VisitRows(until: reader.until?.time.milliseconds)
+        func add(_ row: VisitRows.Row) { spool.add(format == .table ? EventTable.aliased(row.json) : row.json, at: row.start) }
+        func take(_ item: JSONValue) -> Bool {
+            guard spool.count + rows.waitingCount < limit || rows.awaits(item) else { return false }
+            if format == .table || format == .csv { rows.take(item).forEach(add) } else { add((VisitRows.time(of: item), item)) }
+            return true
         }
-        warnOfGaps(command, next: found.next, missingNodes: found.missingNodes, of: "visits")
-        return status
-    }
 
-    private static func warnOfGaps(_ command: ManageCommand, next: String?, missingNodes: [String], of noun: String) {
-        if next != nil { Output.complain("There are earlier \(noun). To see them, raise --limit.\n") }
-        for node in Set(missingNodes).sorted().map(HostNames(command.client).label) {
-            Output.complain("warning: node \(VisibleText.escaping(node)) gave no \(noun), so some may be missing\n")
-        }
-    }
-
-    private static func hasVisits(_ command: ManageCommand) -> Bool {
-        let query = PercentText.query([("subject", command.name), ("limit", "1")])
-        return (try? command.client.call(.get, "visits?" + query))?.items("items").isEmpty != true
-    }
-
-    /// Looks beyond `--since`, to tell a mistyped name from a quiet customer.
-    private static func isNameUnknown(_ command: ManageCommand) -> Bool {
-        let query = PercentText.query([("subject", command.name), ("limit", "1")])
-        guard !command.name.isEmpty, let answer = try? command.client.call(.get, "events?" + query) else { return false }
-        let page = EventPage(answer)
-        return page.items.isEmpty && page.current.isEmpty
-    }
-
-    /// The last page, with the items and the missing nodes of all pages.
-    private static func fetch(_ command: ManageCommand, _ path: String, _ query: [(String, String)]) throws(CommandFailure) -> JSONValue {
-        let limit: Int = try command.value("limit") ?? usualLimit
-        guard limit > 0 else { throw CommandFailure("piko: --limit: must be at least 1") }
-        var items: [JSONValue] = []
-        var missingNodes: [JSONValue] = []
-        var after = ""
-        while true {
-            let paging = [("subject", command.name), ("limit", "\(min(limit - items.count, pageSize))"), ("after", after)]
-            let page = try command.client.call(.get, path + "?" + PercentText.query(query + paging))
-            items += page.items("items")
-            missingNodes += page.items("missing_nodes")
-            after = page.items("items").isEmpty ? "" : page.text("next")
-            if after.isEmpty || items.count >= limit {
-                return page.updating(fields: ["items": .array(items), "missing_nodes": .array(missingNodes)])
+        // A visit that ends while the pages are read gets its end line on a page that has passed. So these come first.
+        var unended: [String: JSONValue] = [:]
+        if !isOpen {
+            // If this fails, the next request tells why.
+            try? reader.read([("open", "true"), ("idle", "true")]) { item in
+                unended[item.text("id")] = item
+                return unended.count < limit
             }
         }
+        try reader.read(isOpen ? [("open", "true")] : []) { item in
+            let earlier = unended.removeValue(forKey: item.text("id"))
+            return take(item["open_seconds"] == nil ? earlier ?? item : item)
+        }
+        if !reader.isCut { for (_, item) in unended.sorted(by: { $0.key > $1.key }) { _ = take(item) } }
+        rows.finish().forEach(add)
+
+        try reader.introduce()
+        let hint = (isOpen ? "Nobody is connected." : "No visits.") + " Anonymous visitors are not recorded."
+        let status = spool.print(with: command, columns: VisitRows.columns, listing: visitListing, ifEmpty: hint)
+        reader.conclude()
+        return status
     }
 }

@@ -13,6 +13,8 @@ enum UserCommands {
     private static let settings = ManageCommand.flags(of: UserChange.self)
     private static let dryRun = FlagSpec(
         name: ManageCommand.dryRun.name, placeholder: "BOOL", isTruth: true, help: "Only say whether something would change.")
+    private static let reachTime = FlagSpec(
+        name: "for", placeholder: "DURATION", help: "Add the items of --reach for this time. Their connections then close.")
 
     static let users = CommandSpec(
         name: "users", summary: "List, invite, change and revoke users.",
@@ -21,7 +23,7 @@ enum UserCommands {
         subcommands: [
             ManageCommand.spec(
                 "list", "List the users.", "Shows what each user shares now, when it was last seen, and when its invite expires.",
-                flags: ManageCommand.listFlags, ExampleSpec("piko users list --state online", "See who shares something:")),
+                flags: ManageCommand.listFlags, ExampleSpec("piko users list --state online", "See who shares or visits something:")),
             ManageCommand.spec(
                 "show", "Show what a user may do.", "Also tells why a user is blocked.", arguments: user,
                 ExampleSpec("piko users show ada", "Show ada:")),
@@ -44,10 +46,14 @@ enum UserCommands {
                 ExampleSpec("piko users put ada --reach 'pump-*' --json", "Make sure that ada exists, and may reach the pumps:")),
             ManageCommand.spec(
                 "change", "Change what a user may reach, claim and use.",
-                "Each flag replaces that whole list, and '' empties it. The user needs no new token. What is no longer permitted closes.",
-                arguments: user, flags: settings,
+                """
+                Each flag replaces that whole list, and '' empties it. With --for, --reach adds to the list instead. The user needs no new \
+                token. What is no longer permitted closes.
+                """,
+                arguments: user, flags: settings + [reachTime],
                 ExampleSpec("piko users change bob --reach 'ada-db,pump-*'", "Let bob use piko connect with these endpoints:"),
                 ExampleSpec("piko users change bob --reach ''", "Take that back:"),
+                ExampleSpec("piko users change dana --reach acme/ssh --for 2h", "Let dana reach one endpoint for two hours:"),
                 ExampleSpec("piko users change ada --reach 'acme/*' --email ada@example.com", "Let ada support a customer:"),
                 ExampleSpec("piko users change ada --host shop.example.com --port any", "Let ada claim a host and ports:"),
                 ExampleSpec("piko users change ada --max-byte-rate 1000000", "Limit her visitors to a megabyte a second:")),
@@ -78,9 +84,10 @@ enum UserCommands {
             return try command.printList(
                 "users", columns: ["name", "state", "online", "reach", "last_seen", "expires", "token_expires", "note", "email"],
                 listing: Listing(["name", "state", "online", "last_seen", "expires", "reach", "note", "email"]),
-                ifEmpty: "No users. Invite one with: piko users invite NAME")
+                ifEmpty: "No users. Invite one with: piko users invite NAME", tableRow: withTimedReach)
         case "invite": return try invite(command, path)
         case "put": return try put(command, path)
+        case "change" where command.text(reachTime.name) != nil: return try grantReach(command, path)
         case "change":
             let changes = try command.request(UserChange.self).json
             if !changes.allMembers.isEmpty { return command.print(try client.call(.patch, path, changes)) }
@@ -91,6 +98,27 @@ enum UserCommands {
         case "revoke": return try revoke(command, path)
         default: return command.print(try client.call(.get, path))
         }
+    }
+
+    private static func withTimedReach(_ user: JSONValue) -> JSONValue {
+        let timed = user.items("timed_reach").map { JSONValue.string("\($0.text("reach")) (until \($0.text("expires")))") }
+        return user.updating(fields: ["reach": .array(user.items("reach") + timed)])
+    }
+
+    private static func grantReach(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        let change = try command.request(UserChange.self)
+        guard let reach = change.reach, !reach.isEmpty, change.json.allMembers.count == 1 else {
+            Output.complain("piko: --for needs --reach with an endpoint, and takes no other setting\n")
+            return 2
+        }
+        let time: Duration = try command.value(reachTime.name) ?? .zero
+        guard (1...ReachRequest.secondsMax).contains(Int(clamping: time.components.seconds)) else {
+            throw CommandFailure("piko: --for: must be between 1s and 8760h")
+        }
+        var request = ReachRequest()
+        request.reach = reach
+        request.seconds = Int(time.components.seconds)
+        return command.print(try command.client.call(.post, path + "/reach", request.json))
     }
 
     private static func revoke(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {

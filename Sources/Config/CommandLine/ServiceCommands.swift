@@ -14,6 +14,9 @@ package enum ServiceCommands {
         details: "Installs, lists and removes shares that systemd runs from boot.",
         subcommands: [install, list, remove, run.listed(under: .rare)])
 
+    /// The variables in which sudo, doas and pkexec name the account that has called them.
+    package static let callerVariables = ["SUDO_USER", "SUDO_UID", "DOAS_USER", "PKEXEC_UID"]
+
     /// The flags of sharing commands whose values are secrets.
     package static var secretFlags: [String] {
         let listener = ListenerConfig.optionSettings + ListenerConfig.tcpOptionSettings

@@ -68,6 +68,9 @@ struct EventLines: Sendable {
 
     func text(_ field: Range<Int>) -> String { String(decoding: bytes[field], as: UTF8.self) }
 
+    /// The time in the line's ID.
+    func milliseconds(_ line: Line) -> UInt64? { UInt64(text(line.id.prefix(12)), radix: 16) }
+
     func has(_ text: [UInt8], at field: Range<Int>) -> Bool { field.count == text.count && bytes[field].elementsEqual(text) }
 
     func isWhole(_ line: Line) -> Bool { CheckedLine.body(of: line.whole, in: bytes) != nil }

@@ -2,6 +2,7 @@
 
 import PikoDocuments
 import PikoHelperJobs
+import PikoJSON
 
 /// What one node asks the others.
 struct EventQuestion: Document, Sendable {
@@ -17,6 +18,14 @@ struct EventQuestion: Document, Sendable {
     var isOldestFirst = false
     /// Asks for the open visits, and not for the stored ones.
     var isOpen = false
+    /// With `isOpen`: asks for all visits without an end line, including refusals and those that are idle.
+    var includesIdle = false
+    /// With `isOpen`: leaves out the visits whose last use was earlier. In milliseconds since 1970.
+    var usedSince: UInt64 = 0
+    /// Leaves out the visits that started at this time or later, in the same unit. Their end lines may be later than that.
+    var startedBefore: UInt64?
+    /// What the subject stands for. Without them, it is plain text.
+    var terms: SubjectTerms?
 
     /// Sorts after the ID, and before all later ones.
     static func successor(of id: String) -> String { id + "0" }
@@ -30,6 +39,10 @@ struct EventQuestion: Document, Sendable {
         fields.optional("real_name", &realName)
         fields.map("oldest_first", &isOldestFirst)
         fields.map("open", &isOpen)
+        fields.map("idle", &includesIdle)
+        fields.map("used_since", &usedSince)
+        fields.optional("started_before", &startedBefore)
+        fields.optional("terms", &terms)
     }
 }
 
@@ -52,15 +65,23 @@ struct EventSearch: Sendable {
     func needs(_ ids: ClosedRange<String>) -> Bool { ids.upperBound >= question.first && ids.lowerBound < question.end }
 
     mutating func scan(_ events: EventLines) {
-        let audit = Array(EventShare.audit.utf8)
         for line in events.lines.reversed() {
             guard filter.matches(share: line.share, subject: line.subject, in: events) else { continue }
-            if !question.showsChanges, events.has(audit, at: line.share) { continue }
             let id = events.text(line.id)
-            guard needs(id...id), found[id] == nil, events.isWhole(line) else { continue }
+            guard needs(id...id), found[id] == nil, isWanted(line, in: events), events.isWhole(line) else { continue }
             found[id] = Array(events.stored(line))
             if found.count >= 2 * question.limit { narrow() }
         }
+        // This spares an archive the files that can no longer add anything.
+        if found.count > question.limit { narrow() }
+    }
+
+    private func isWanted(_ line: EventLines.Line, in events: EventLines) -> Bool {
+        if !question.showsChanges, events.json(line)?.text("event") == EventDocument.Kind.changed.rawValue { return false }
+        guard let limit = question.startedBefore, let time = events.milliseconds(line), time >= limit else { return true }
+        // A visit's length is rounded, so it may have started half a second earlier.
+        guard let json = events.json(line), json.text("event") == VisitDocument.Kind.disconnected.rawValue else { return false }
+        return time - limit < UInt64(json.number("seconds")) * 1_000 + 500
     }
 
     private var wantedIDs: ArraySlice<String> { found.keys.sorted { isOldestFirst ? $0 < $1 : $0 > $1 }.prefix(question.limit) }

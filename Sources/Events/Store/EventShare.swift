@@ -4,7 +4,7 @@ import PikoNodeState
 import PikoServerSettings
 
 /// A share is named after its user or fleet, or after its tenant with a slash. No owner's name starts with "!".
-/// A visit's share goes on with a space and the visitor: "acme/ token nightshift".
+/// A visit's share goes on with a space and the visitor: "acme/ token nightshift". Refusals have the owner "*", so they are one group.
 enum EventShare {
     struct Parts {
         let owner: String

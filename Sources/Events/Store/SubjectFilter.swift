@@ -2,45 +2,96 @@
 
 import PikoBase
 import PikoDocuments
+import PikoFeatureSeam
 import PikoMemory
+import PikoText
+
+/// A line matches if one of these lists has its subject, its owner or its visitor. The asked node makes them for all nodes.
+struct SubjectTerms: Document, Sendable {
+    var subjects: [String] = []
+    /// Subjects of events only. An endpoint may have the same name, and its visits are not meant.
+    var eventSubjects: [String] = []
+    var prefixes: [String] = []
+    var owners: [String] = []
+    /// With their kind. Email addresses match in any case.
+    var visitors: [String] = []
+
+    private static let kinds = ["user ", "refused ", "login ", "token "]
+
+    init() {}
+
+    init(tenant: String) {
+        eventSubjects = [tenant, AuditEntry.everyTenant]
+        prefixes = [tenant + "/"]
+        owners = [tenant + "/"]
+    }
+
+    init(user: String, email: String) {
+        subjects = [user]
+        owners = [user]
+        visitors = Self.kinds.map { $0 + user }
+        if !email.isEmpty { visitors.append("login " + email) }
+    }
+
+    init(device: String) {
+        subjects = [device]
+        prefixes = [device + "-"]
+    }
+
+    /// For a name without a record. It may be that of a former tenant, user or device.
+    init(text: String) {
+        subjects = [text]
+        prefixes = [text + "/"] + (DeviceAlias.hasDeviceID(text) ? [text + "-"] : [])
+        owners = [text, text + "/"]
+        // A tenant chooses its holders' names, so none may pass for a tenant or for a visitor of another kind.
+        if Self.kinds.contains(where: text.hasPrefix) {
+            visitors = [text]
+        } else if !text.hasSuffix("/") {
+            visitors = Self.kinds.map { $0 + text }
+        }
+    }
+
+    mutating func map(_ fields: inout Fields) {
+        fields.map("subjects", &subjects)
+        fields.map("event_subjects", &eventSubjects)
+        fields.map("prefixes", &prefixes)
+        fields.map("owners", &owners)
+        fields.map("visitors", &visitors)
+    }
+}
 
 /// Compares bytes, because a search may read the whole store.
 struct SubjectFilter: Sendable {
-    private let name: [UInt8]
-    private let tenant: [UInt8]
-    /// The real name, if `name` has an alias in it.
-    private let realName: [UInt8]?
-    /// The start of a device's other endpoints.
-    private let devicePrefix: [UInt8]?
-
-    /// A tenant chooses its holders' names, so none may pass for a tenant or for a visitor of another kind.
-    private let findsBareVisitor: Bool
-
-    private static let space = UInt8(ascii: " ")
+    private let matchesAll: Bool
+    private let subjects: [[UInt8]]
+    private let eventSubjects: [[UInt8]]
+    private let prefixes: [[UInt8]]
+    private let owners: [[UInt8]]
+    private let visitors: [[UInt8]]
+    /// In lower case.
+    private let addresses: [[UInt8]]
 
     init(_ question: EventQuestion) {
-        name = Array(VisibleText.escaping(question.subject).utf8)
-        tenant = name + [UInt8(ascii: "/")]
-        findsBareVisitor = !question.subject.hasSuffix("/") && !["user ", "login ", "token "].contains(where: question.subject.hasPrefix)
-        realName = question.realName.map { Array($0.utf8) }
-        let device = question.realName ?? question.subject
-        devicePrefix = DeviceAlias.hasDeviceID(device) ? Array("\(device)-".utf8) : nil
+        func stored(_ texts: [String]) -> [[UInt8]] { texts.map { Array(VisibleText.escaping($0).utf8) } }
+        let terms = question.terms ?? SubjectTerms(text: question.realName ?? question.subject)
+        matchesAll = question.subject.isEmpty
+        subjects = stored(terms.subjects)
+        eventSubjects = stored(terms.eventSubjects)
+        prefixes = stored(terms.prefixes)
+        owners = stored(terms.owners)
+        visitors = stored(terms.visitors.filter { !$0.contains("@") })
+        addresses = stored(terms.visitors.filter { $0.contains("@") }).map { ASCII.lowercased($0) }
     }
 
-    /// A name finds a subject, an owner, a device's endpoints, or a visitor with or without its kind.
     func matches(share: Range<Int>, subject: Range<Int>, in lines: EventLines) -> Bool {
-        if name.isEmpty || lines.has(name, at: subject) { return true }
-        if let realName, lines.has(realName, at: subject) { return true }
-        // A change is stored without an owner.
-        if lines.bytes[subject].starts(with: tenant) { return true }
-        if let devicePrefix, lines.bytes[subject].starts(with: devicePrefix) { return true }
-        let (owner, visitor) = Self.splitWord(share, in: lines)
-        if lines.has(name, at: owner) || lines.has(tenant, at: owner) || lines.has(name, at: visitor) { return true }
-        return findsBareVisitor && lines.has(name, at: Self.splitWord(visitor, in: lines).rest)
-    }
-
-    private static func splitWord(_ field: Range<Int>, in lines: EventLines) -> (word: Range<Int>, rest: Range<Int>) {
-        let end = firstIndex(of: space, in: lines.bytes.span, range: field)
-        return (field.lowerBound..<end, min(end + 1, field.upperBound)..<field.upperBound)
+        if matchesAll { return true }
+        func isListed(_ field: Range<Int>, in texts: [[UInt8]]) -> Bool { texts.contains { lines.has($0, at: field) } }
+        if isListed(subject, in: subjects) || prefixes.contains(where: { lines.bytes[subject].starts(with: $0) }) { return true }
+        let ownerEnd = firstIndex(of: UInt8(ascii: " "), in: lines.bytes.span, range: share)
+        if isListed(share.lowerBound..<ownerEnd, in: owners) { return true }
+        guard ownerEnd < share.upperBound else { return isListed(subject, in: eventSubjects) }
+        let visitor = (ownerEnd + 1)..<share.upperBound
+        if isListed(visitor, in: visitors) { return true }
+        return addresses.contains { $0.count == visitor.count && $0 == ASCII.lowercased(lines.bytes[visitor]) }
     }
 }

@@ -9,6 +9,7 @@ import PikoHelperJobs
 import PikoJSON
 import PikoReactor
 import PikoRecords
+import PikoTelemetry
 
 /// Reads one page at a time, so it never outruns the disk.
 final class HistoryFetcher {
@@ -32,11 +33,16 @@ final class HistoryFetcher {
     private var known: Set<String> = []
     private var tasks: [Task] = []
     private var isBusy = false
+    /// The nodes that have sent lines which this one lacked, and may have more.
+    private var unfinished: Set<String> = []
+    /// The last of those, if it has left and no other node could take its place.
+    private var lostSource: (node: String, time: UnixTime)?
     private var lastReview: Instant?
 
     /// Covers the time until a lost node is noticed, the delay of a visit's end, and clocks that differ.
     private static let overlap = Duration.seconds(300)
     private static let standstill = Duration.seconds(10)
+    private static let lossMemory = Duration.hours(1)
     private static let pageLines = 2_000
     /// Half of what a store holds in memory.
     private static let pageBytes = 512 << 10
@@ -55,6 +61,8 @@ final class HistoryFetcher {
         let current = Set(parts.records.peers)
         let joined = current.subtracting(exchange(&known, with: current))
         tasks.removeAll { !current.contains($0.node) || joined.contains($0.node) }
+        if current.isEmpty, let node = unfinished.first { lostSource = (node, now) }
+        unfinished.formIntersection(current)
         let first = EventDocument.firstID(at: max(fetchedUntil - Self.overlap, now - EventArchive.keptTime))
         for node in joined {
             for source in sources {
@@ -66,6 +74,12 @@ final class HistoryFetcher {
         let isComplete = !current.isEmpty && parts.records.roster.ids(.unreachable).isEmpty
         if isComplete, tasks.isEmpty, !isBusy { fetchedUntil = now }
         fetchNext()
+    }
+
+    func problems(at now: UnixTime) -> [Problem] {
+        guard let (node, time) = lostSource, now - time < Self.lossMemory else { return [] }
+        let text = "node \(node) left before this node had fetched its visits and changes; start it again until this problem is gone"
+        return [Problem(.events, .warning, since: UInt64(time.seconds), VisibleText.escaping(text))]
     }
 
     private func fetchNext() {
@@ -85,7 +99,7 @@ final class HistoryFetcher {
         var search = EventSearch(task.question)
         search.scan(answer)
         let theirs = search.result
-        guard let last = theirs.lines.last(where: { $0.whole.lowerBound < Self.pageBytes }) else { return proceed(with: nil) }
+        guard let last = theirs.lines.last(where: { $0.whole.lowerBound < Self.pageBytes }) else { return finish(task) }
         var question = task.question
         question.end = EventQuestion.successor(of: theirs.text(last.id))
         let isAsked = task.source.store.find(question) { [self, question] own in
@@ -95,11 +109,20 @@ final class HistoryFetcher {
             let present = Set(ownIDs)
             let missing = theirs.filter { theirs.text($0.id) < end && !present.contains(theirs.text($0.id)) }
             task.source.store.append(missing.bytes)
+            if !missing.bytes.isEmpty { unfinished.insert(task.node) }
             var rest = task
             rest.question.first = end
             proceed(with: rest)
         }
         if !isAsked { postpone(task) }
+    }
+
+    private func finish(_ task: Task) {
+        if !tasks.contains(where: { $0.node == task.node }) {
+            unfinished.remove(task.node)
+            if lostSource?.node == task.node { lostSource = nil }
+        }
+        proceed(with: nil)
     }
 
     private func proceed(with rest: Task?) {

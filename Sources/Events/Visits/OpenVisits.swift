@@ -97,11 +97,12 @@ struct OpenVisits {
         return key.line(.disconnected, at: times.last, seconds: times.seconds, node: node, firstNode: firstNode)
     }
 
-    /// Who is connected now.
+    /// Who is connected now, or all visits without an end line. Each line has the visit's length so far.
     func find(_ question: EventQuestion, at now: UnixTime) -> EventLines {
         var search = EventSearch(question)
         let filter = SubjectFilter(question)
-        for (key, times) in visits where now - times.last < Self.presenceTime {
+        for (key, times) in visits where times.last.milliseconds >= question.usedSince {
+            guard question.includesIdle || now - times.last < Self.presenceTime && !key.isRefused else { continue }
             let fields = key.fields
             guard filter.matches(share: fields.share, subject: fields.endpoint, in: EventLines(bytes: key.bytes)) else { continue }
             guard search.needs(times.first) else { continue }

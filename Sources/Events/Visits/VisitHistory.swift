@@ -14,7 +14,7 @@ import PikoTelemetry
 
 final class VisitHistory {
     private let parts: any FeatureParts
-    private let isTenant: (String) -> Bool
+    let readers: HistoryReaders
     private let store: EventStore
     private let copier: VisitCopier
     private let fetcher: HistoryFetcher
@@ -38,9 +38,9 @@ final class VisitHistory {
     private static let saveWithoutVisitsEvery = Duration.hours(1)
 
     /// `events`: the store that holds the changes.
-    init(_ parts: any FeatureParts, events: EventStore, isTenant: @escaping (String) -> Bool) {
+    init(_ parts: any FeatureParts, events: EventStore) {
         self.parts = parts
-        self.isTenant = isTenant
+        readers = HistoryReaders(parts)
         store = EventStore(.visits, in: parts.state)
         copier = VisitCopier(parts)
         let changes = HistoryFetcher.Source(store: events, service: EventOperations.service, subject: EventShare.audit)
@@ -122,11 +122,11 @@ final class VisitHistory {
 
     // MARK: Reports
 
-    var operations: [Operation] {
-        VisitOperations(parts, store: store, isTenant: isTenant) { [unowned self] in open.find($0, at: .now) }.operations
+    func operations(_ resolver: SubjectResolver) -> [Operation] {
+        VisitOperations(resolver, store: store, readers: readers) { [unowned self] in open.find($0, at: .now) }.operations
     }
 
-    var problems: [Problem] { store.problems }
+    var problems: [Problem] { store.problems + fetcher.problems(at: .now) }
 
     func render(into metrics: inout MetricsWriter) {
         metrics.gauge("piko_visits_open", "Visits at this node that have not ended.", UInt64(open.visits.count))

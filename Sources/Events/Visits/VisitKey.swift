@@ -21,7 +21,8 @@ struct VisitKey: Hashable, Sendable {
     /// The owner comes from the endpoint's name alone, so revoking a user does not split the visits to her endpoints.
     init(_ report: VisitReport) {
         let owner = OwnerName.firstWord(of: report.endpoint) ?? NameSearch.tenant(report.endpoint) + "/"
-        let word = owner.parts(between: " ").first ?? Self.merged
+        let isRefused = report.visitor.hasPrefix(VisitReport.refusedPrefix)
+        let word = isRefused ? Self.merged : owner.parts(between: " ").first ?? Self.merged
         self.init(share: "\(word) \(report.visitor)", endpoint: report.endpoint, address: report.address)
     }
 
@@ -35,6 +36,8 @@ struct VisitKey: Hashable, Sendable {
     }
 
     var share: String { text(fields.share) }
+
+    var isRefused: Bool { bytes.starts(with: "\(Self.merged) \(VisitReport.refusedPrefix)".utf8) }
 
     private func text(_ range: Range<Int>) -> String { String(decoding: bytes[range], as: UTF8.self) }
 
@@ -68,15 +71,25 @@ struct VisitKey: Hashable, Sendable {
 }
 
 extension EventLines {
-    func visit(_ line: Line) -> VisitDocument? {
-        guard let json = json(line), let milliseconds = UInt64(text(line.id).prefix(12), radix: 16) else { return nil }
+    /// `showsLength`: whether the line of an open visit has its length as `seconds` and in its detail too.
+    func visit(_ line: Line, showsLength: Bool = true) -> VisitDocument? {
+        guard let json = json(line), let milliseconds = milliseconds(line) else { return nil }
         let share = EventShare.parts(of: text(line.share))
-        var visit = VisitDocument(json)
+        // An export reads every line, and the document's own reader is much slower.
+        var visit = VisitDocument()
+        visit.kind = VisitDocument.Kind(rawValue: json.text("event")) ?? .connected
+        visit.address = json.text("address")
+        visit.node = json.text("node")
+        visit.seconds = json["seconds"]?.integer.map { UInt64(clamping: $0) }
         visit.id = text(line.id)
         visit.time = DateTime(unixSeconds: milliseconds / 1_000)
         visit.subject = text(line.subject)
         visit.visitor = "\(share.kind) \(share.name)"
         visit.detail = "\(visit.visitor) from \(visit.address)"
+        if visit.kind == .connected {
+            visit.openSeconds = visit.seconds
+            if !showsLength { visit.seconds = nil }
+        }
         if let seconds = visit.seconds { visit.detail += (visit.kind == .connected ? ", for " : ", after ") + Diagnosis.span(seconds) }
         return visit
     }

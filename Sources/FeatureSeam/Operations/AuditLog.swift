@@ -22,6 +22,13 @@ package struct AuditEntry: Equatable {
     package var isChange: Bool
     /// The event's subject, if it is neither the tenant nor the object.
     package var subject: String
+    /// Further events without a log line, for others whom the change concerns.
+    package var related: [AuditEntry] = []
+    /// Whether the event takes the room of its subject's owner, as an outage does, and not that of the audit log.
+    package var takesOwnersRoom = false
+
+    /// As a `tenant`, it files the event under each of them.
+    package static let everyTenant = "*/"
 
     package init(
         action: String = "", object: String = "", detail: String = "", fields: [String] = [], suspends: Bool? = nil, tenant: String = "",
@@ -67,7 +74,8 @@ extension AuditEntry {
 package struct AuditLog {
     package static let controlSocket = "control socket"
     private let log: Logger
-    private let keep: (AuditEntry, Caller) -> Void
+    /// Makes an event without a log line.
+    package let keep: (AuditEntry, Caller) -> Void
 
     package init(_ main: Logger, keep: @escaping (AuditEntry, Caller) -> Void) {
         self.keep = keep
@@ -79,6 +87,7 @@ package struct AuditLog {
     /// A log line has a limit, so a long detail goes on in further lines.
     package func note(_ entry: AuditEntry, by caller: Caller) {
         if entry.isChange { keep(entry, caller) }
+        for other in entry.related { keep(other, caller) }
         for (index, piece) in entry.pieces.enumerated() {
             log.info(.admin, index == 0 ? "audit" : "audit continued") {
                 $0.field("action", entry.action)

@@ -133,7 +133,10 @@ struct TenantOperations: OperationSource {
         guard let tenant = inFile(call.name).map(Self.summary) ?? stored(call.name).first else { throw Self.unknown(call.name) }
         // Rules and URLs in the settings may hold credentials.
         let showsSettings = call.caller.role >= .admin && !tenant.id.isEmpty
-        call.reply(showsSettings ? details(tenant) : document(tenant, online: online))
+        var answer = showsSettings ? details(tenant) : document(tenant, online: online)
+        let reach = owners.reach(intoTenant: tenant.id)
+        if !reach.isEmpty { answer.reachedBy = reach }
+        call.reply(answer)
     }
 
     private func showUsage(_ call: Call<NoInput, UsageDocument>) throws {

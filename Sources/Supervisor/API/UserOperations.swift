@@ -60,6 +60,9 @@ struct UserOperations: OperationSource {
                 "changeUser", .patch("users/{name}"), audit: "user.change", parameters: [.ifMatch],
                 "Change some settings of a user. It needs no new token.", run: change),
             Operation(
+                "grantReach", .post("users/{name}/reach"), audit: "user.reach", parameters: [.ifMatch],
+                "Add reach for a limited time. A PATCH with reach removes it, and a PUT leaves it.", run: grantReach),
+            Operation(
                 "revokeUser", .delete("users/{name}"), audit: "user.revoke", parameters: [.ifMatch],
                 "Revoke a user permanently. This closes its connections, and frees its hosts and ports.", run: revoke),
             Operation(
@@ -97,6 +100,13 @@ struct UserOperations: OperationSource {
         let status = store.status(of: user)
         var document = UserDocument()
         document.stored = user.stored
+        let timed = user.timedReach.filter { $0.end > now.seconds }.map { timed in
+            var entry = ReachDocument()
+            entry.reach = timed.item
+            entry.expires = DateTime(unixSeconds: timed.end)
+            return entry
+        }
+        if !timed.isEmpty { document.timedReach = timed }
         document.state = status.state(at: now)
         document.problem = status.blocked
         document.online = status.online
@@ -128,14 +138,14 @@ struct UserOperations: OperationSource {
         let existing = store.user(named: call.name)
         for limit in (existing?.limits ?? [:]).keys where change[limit] == nil { change[limit] = 0 }
         try call.checkConditions(revision: existing?.revision)
-        if let settings = existing?.settings {
-            if settings.applying(change) != settings { try call.requireBody() }
-            var warnings = removals(by: change, from: settings, call)
+        if let user = existing {
+            if user.settings.applying(change) != user.settings { try call.requireBody() }
+            var warnings = removals(by: change, from: user, call)
             if call.input.lifetime.seconds != nil {
                 warnings.append("\(call.name) exists and gets no new invite, so expires_in has no effect")
             }
             let entry = AuditEntry(values: change.json)
-            return try store.change(call.name, change) { reply(to: call, warnings: warnings, audit: entry, after: $0) }
+            return try store.change(call.name, change) { reply(to: call, before: user, warnings: warnings, audit: entry, after: $0) }
         }
         try create(change, call)
     }
@@ -144,7 +154,7 @@ struct UserOperations: OperationSource {
         try store.invite(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), change) { invite, outcome in
             let entry = invite.auditEntry(call.input.json)
             let warnings = invite.warning.map { [$0] } ?? []
-            reply(to: call, invite: invite.document, warnings: warnings, isChanged: isChanged, audit: entry, after: outcome)
+            reply(to: call, before: nil, invite: invite.document, warnings: warnings, isChanged: isChanged, audit: entry, after: outcome)
         }
     }
 
@@ -169,27 +179,55 @@ struct UserOperations: OperationSource {
             return call.reply(answer)
         }
         if existing == nil { return try create(change, call, isChanged: true) }
-        let warnings = removals(by: change, from: user.settings, call)
+        let warnings = removals(by: change, from: user, call)
         let entry = isChanged ? AuditEntry(values: change.json) : nil
-        try store.change(user.name, change) { reply(to: call, warnings: warnings, isChanged: isChanged, audit: entry, after: $0) }
+        try store.change(user.name, change) {
+            reply(to: call, before: user, warnings: warnings, isChanged: isChanged, audit: entry, after: $0)
+        }
     }
 
     private func change(_ call: Call<UserChange, UserDocument>) throws {
         let user = try user(of: call)
-        let warnings = removals(by: call.input, from: user.settings, call)
+        var change = call.input
+        change.replacesTimedReach = true
+        let warnings = removals(by: change, from: user, call)
+        let entry = AuditEntry(values: change.json)
+        try store.change(user.name, change) { reply(to: call, before: user, warnings: warnings, audit: entry, after: $0) }
+    }
+
+    private func grantReach(_ call: Call<ReachRequest, UserDocument>) throws {
+        let user = try user(of: call)
+        var change = UserChange()
+        change.reach = call.input.reach
+        change.adds = true
+        // Rounded up, so that the user gets the whole time.
+        let end = UInt64((call.now + .milliseconds(999)).seconds) + UInt64(call.input.seconds)
+        change.reachEnd = end
+        var warnings: [String] = []
+        if let expiry = user.expiry, expiry < end {
+            warnings = ["all reach of \(user.name) ends with the last invite, at \(DateTime(unixSeconds: expiry).text); renew the invite"]
+        }
         let entry = AuditEntry(values: call.input.json)
-        try store.change(user.name, call.input) { reply(to: call, warnings: warnings, audit: entry, after: $0) }
+        try store.change(user.name, change) { [warnings] in reply(to: call, before: user, warnings: warnings, audit: entry, after: $0) }
+    }
+
+    /// Adds the events of the tenants that the user has gained or lost since `before`.
+    private func filed(_ entry: AuditEntry, of name: String, since before: User?) -> AuditEntry {
+        var entry = entry
+        entry.related = ReachEvents.between(before, and: store.user(named: name))
+        return entry
     }
 
     /// Whoever names a revision has seen the lists.
-    private func removals<Input>(by change: UserChange, from settings: UserChange, _ call: Call<Input, UserDocument>) -> [String] {
-        call.isConditional ? [] : change.removals(from: settings)
+    private func removals<Input>(by change: UserChange, from user: User, _ call: Call<Input, UserDocument>) -> [String] {
+        call.isConditional ? [] : change.removals(from: user)
     }
 
     private func reply<Input>(
-        to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, warnings: [String] = [], isChanged: Bool? = nil,
+        to call: Call<Input, UserDocument>, before: User?, invite: InviteDocument? = nil, warnings: [String] = [], isChanged: Bool? = nil,
         audit: AuditEntry?, after: WriteOutcome
     ) {
+        let audit = audit.map { filed($0, of: call.name, since: before) }
         guard let user = store.user(named: call.name) else {
             if let audit { call.audit(audit) }
             return call.refuse(Refusal(.conflict, "\(call.name) has just been revoked"))
@@ -206,7 +244,7 @@ struct UserOperations: OperationSource {
         answer.receipt.warnings = heldTokens(call.name)
         let user = try user(of: call)
         if let warning = warningOfLoginRules(for: user) { answer.receipt.warn(warning) }
-        try store.end(user.name) { call.reply(answer, after: $0) }
+        try store.end(user.name) { call.reply(answer, audit: filed(AuditEntry(), of: user.name, since: user), after: $0) }
     }
 
     private func warningOfLoginRules(for user: User) -> String? {
@@ -217,24 +255,26 @@ struct UserOperations: OperationSource {
     }
 
     private func invite(_ call: Call<UserSettings, InviteDocument>) throws {
-        try call.checkConditions(revision: store.user(named: call.name)?.revision)
+        let before = store.user(named: call.name)
+        try call.checkConditions(revision: before?.revision)
         try issue(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), call.input.change) { invite, warnings, outcome in
             var answer = invite.document
             // Whoever names a revision and grants nothing only renews the invite.
             answer.receipt.warnings = call.isConditional && call.input.change == UserChange() ? oldTokenWarning(call.name) : warnings
-            call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
+            call.reply(answer, isNew: true, audit: filed(invite.auditEntry(call.input.json), of: call.name, since: before), after: outcome)
         }
     }
 
     private func inviteByKey(_ call: Call<UserSettings, SSHInvite>) throws {
         let order = InviteOrder(for: call.name, lasting: call.input.lifetime.duration, isForSSH: true)
+        let before = store.user(named: call.name)
         try issue(order, call.input.change) { invite, warnings, outcome in
             var answer = SSHInvite()
             answer.invite = invite.document
             answer.agentURL = invite.agentURL
             answer.publicURL = invite.publicURL
             answer.receipt.warnings = warnings
-            call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
+            call.reply(answer, isNew: true, audit: filed(invite.auditEntry(call.input.json), of: call.name, since: before), after: outcome)
         }
     }
 
@@ -289,7 +329,7 @@ extension UserStatus {
         if user.isSuspended { return .suspended }
         if !online.isEmpty { return .online }
         if let expiry = user.expiry, expiry <= now.seconds { return .expired }
-        return .offline
+        return isVisiting ? .online : .offline
     }
 }
 

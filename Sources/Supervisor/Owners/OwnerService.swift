@@ -22,6 +22,7 @@ struct UserStatus {
     /// Its endpoints with an agent at any node.
     let online: [String]
     let lastSeen: UInt64?
+    var isVisiting = false
 }
 
 /// A token that is shown once.
@@ -53,6 +54,7 @@ final class OwnerService: UserStore, RevocationStore {
 
     /// How long the endpoints of an ended user may still be in the routing table, in milliseconds.
     private static let lingering: UInt64 = 30_000
+    private static let reachListedMax = 1_000
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, keys: InviteKeys, presence: UserPresence,
@@ -104,7 +106,19 @@ final class OwnerService: UserStore, RevocationStore {
     func status(of user: User) -> UserStatus {
         let online = table.index.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
         return UserStatus(
-            user: user, blocked: table.conflict(of: user), online: online, lastSeen: online.isEmpty ? presence.seen[user.id] : now / 1_000)
+            user: user, blocked: table.conflict(of: user), online: online, lastSeen: online.isEmpty ? presence.seen[user.id] : now / 1_000,
+            isVisiting: presence.isVisiting(user.id))
+    }
+
+    /// `id` is empty for a tenant from a file.
+    func reach(intoTenant id: String) -> [ReachDocument] {
+        table.index.reach(intoTenant: id, at: now / 1_000).prefix(Self.reachListedMax).map { user, item, end in
+            var document = ReachDocument()
+            document.user = user
+            document.reach = item
+            document.expires = end.map(DateTime.init(unixSeconds:))
+            return document
+        }
     }
 
     var revocations: SortedList<Revocation> { table.revocationList }

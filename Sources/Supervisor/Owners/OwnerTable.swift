@@ -32,6 +32,7 @@ final class OwnerTable: NodeFeature {
     private lazy var sweeper = CallbackTimer(parts.loop) { [unowned self] in sweep() }
     private var unchecked: [UInt64] = []
     private lazy var checker = CallbackTimer(parts.loop) { [unowned self] in checkUsers() }
+    private lazy var reachTimer: ReachTimer = ReachTimer(parts.loop) { [unowned self] in endReach(of: $0) }
     private let started = StateFolder.now
     /// Each user's update as the workers have it.
     private var lines: [UInt64: String] = [:]
@@ -78,16 +79,30 @@ final class OwnerTable: NodeFeature {
         _ = update(index.users.keys)
         closeNamesToFleets()
         for process in processes.workers { workerJoined(process) }
-        unswept = index.ended.union(index.users.keys.filter(index.mayHaveLeftovers))
+        unswept = index.ended.union(index.users.keys.filter(needsSweep))
         sweeper.schedule(after: .zero)
     }
 
-    func stop() { for timer in [sweeper, checker] { timer.cancel() } }
+    func stop() {
+        for timer in [sweeper, checker] { timer.cancel() }
+        reachTimer.cancel()
+    }
+
+    /// Workers close the connections that a user's new line no longer permits.
+    private func endReach(of users: [UInt64]) {
+        FeatureUpdate.users(update(users)).send(to: processes.workers.map(\.link))
+        unswept.formUnion(users)
+        sweeper.schedule(after: .zero)
+    }
+
+    private func needsSweep(_ id: UInt64) -> Bool { index.mayHaveLeftovers(id) || !index.endedReach(of: id, at: StateFolder.now).isEmpty }
 
     /// Drops what ended users have left, a few at a time.
     private func sweep() {
         var changes: [RecordChange] = []
-        while changes.count < Self.sweptMax, let id = unswept.popFirst() { changes += index.leftovers(of: id) }
+        while changes.count < Self.sweptMax, let id = unswept.popFirst() {
+            changes += index.leftovers(of: id) + index.endedReach(of: id, at: StateFolder.now)
+        }
         if !changes.isEmpty, !lifecycle.isFrozen { parts.records.write(changes, isBestEffort: true) }
         if !unswept.isEmpty { sweeper.schedule(after: .milliseconds(100)) }
     }
@@ -122,7 +137,7 @@ final class OwnerTable: NodeFeature {
         if !changes.users.isEmpty { closeNamesToFleets() }
         FeatureUpdate.users(update(changes.users)).send(to: processes.workers.map(\.link))
         send(changes.fleets.map { .fleet($0, isPresent: index.fleets.contains($0)) }, to: processes.workers)
-        unswept.formUnion(changes.users.filter(index.mayHaveLeftovers))
+        unswept.formUnion(changes.users.filter(needsSweep))
         if !unswept.isEmpty, !sweeper.isScheduled { sweeper.schedule(after: .zero) }
         let granted = changes.users.compactMap { index.users[$0] }.flatMap { Owner.exactNames(in: $0.scope) }
         let competitors = Set(granted.flatMap(names.grantees).compactMap(\.user))
@@ -137,10 +152,12 @@ final class OwnerTable: NodeFeature {
 
     /// Returns the lines that workers lack.
     private func update(_ ids: some Sequence<UInt64>) -> [String] {
-        ids.compactMap { id in
+        let now = StateFolder.now
+        return ids.compactMap { id in
             noteConflict(of: id)
+            reachTimer.set(index.users[id]?.nextEndOfReach(after: now), of: id)
             guard let user = index.users[id] else { return lines.removeValue(forKey: id).map { _ in UserUpdate.gone(id).text } }
-            var access = index.access(of: user)
+            var access = index.access(of: user, at: now)
             access.withheld = named.authServices[user.name] ?? []
             if access.withheld.count > Self.withheldMax { (access.withheld, access.accountState) = ([], .blocked) }
             let line = UserUpdate.user(access).text

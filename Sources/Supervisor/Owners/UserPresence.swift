@@ -13,6 +13,8 @@ import PikoServerSettings
 final class UserPresence: NodeFeature {
     /// By user, in seconds since 1970.
     private(set) var seen: [UInt64: UInt64] = [:]
+    /// When some node last announced a visit of each user, in the same unit.
+    private var visited: [UInt64: UInt64] = [:]
     private let loop: Loop
     private let registry: Registry
     private let table: OwnerTable
@@ -29,6 +31,8 @@ final class UserPresence: NodeFeature {
     private static let tellAfter = Duration.seconds(3)
     /// In seconds. A visit is reported far more often.
     private static let precision: UInt64 = 60
+    /// Covers `precision`, the wait for the next report, and `tellAfter`.
+    private static let visitTime: UInt64 = 75
     private static let sampleEvery = Duration.seconds(60)
     private static let saveEvery = Duration.seconds(900)
 
@@ -65,6 +69,9 @@ final class UserPresence: NodeFeature {
     /// The endpoints with this first word that have an agent at any node.
     func endpoints(startingWith word: String) -> [String] { (online[word] ?? []).sorted() }
 
+    /// Whether the user has an open visit at any node, to within a minute.
+    func isVisiting(_ user: UInt64) -> Bool { (visited[user] ?? 0) + Self.visitTime > StateFolder.now }
+
     func start() {
         calls.serve(Self.service) { [unowned self] request, _, reply in
             for user in String(decoding: request, as: UTF8.self).parts(between: " ").compactMap({ UInt64($0) }) { note(user) }
@@ -84,7 +91,7 @@ final class UserPresence: NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
         guard case .visits(let reports) = request else { return }
         for name in Set(reports.compactMap(\.user)) {
-            guard let user = table.index.users(named: name).first, (seen[user.id] ?? 0) + Self.precision <= StateFolder.now else {
+            guard let user = table.index.users(named: name).first, (visited[user.id] ?? 0) + Self.precision <= StateFolder.now else {
                 continue
             }
             note(user.id)
@@ -99,7 +106,9 @@ final class UserPresence: NodeFeature {
     }
 
     private func note(_ user: UInt64) {
-        if table.index.users[user] != nil { seen[user] = StateFolder.now }
+        guard table.index.users[user] != nil else { return }
+        seen[user] = StateFolder.now
+        visited[user] = StateFolder.now
     }
 
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
@@ -112,6 +121,7 @@ final class UserPresence: NodeFeature {
 
     private func sample() {
         timer.schedule(after: Self.sampleEvery)
+        visited = visited.filter { isVisiting($0.key) }
         if table.index.users.isEmpty { return }
         for word in online.keys { note(word) }
         guard loop.now >= nextSave else { return }

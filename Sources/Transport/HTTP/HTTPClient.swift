@@ -28,6 +28,9 @@ public final class HTTPClient: ChannelDelegate {
     /// Sees the response whenever more of it arrives, starting with its head. Return true to finish without the rest. To stream the
     /// body, take its bytes out of the response.
     public var isEnough: (inout ClientResponse) -> Bool = { _ in false }
+    /// Limits the final head, together with interim responses.
+    package var headBytesMax = Int.max
+    private var receivedBytes = 0
     private let loop: Loop
     private let deadline: Instant
     private let bodyBytesMax: Int
@@ -73,6 +76,10 @@ public final class HTTPClient: ChannelDelegate {
         guard bytesLeft >= 0 else { return finish(.failure(.tooLarge)) }
         do {
             try reader.read(bytes.span)
+            receivedBytes += bytes.count
+            guard reader.response?.headBytes.count ?? receivedBytes <= headBytesMax else {
+                return finish(.failure(.invalid(HTTPError(status: 502, reason: "its head is too large"))))
+            }
             guard reader.bodyBytes <= bodyBytesMax else { return finish(.failure(.tooLarge)) }
             report(otherwise: nil)
         } catch {

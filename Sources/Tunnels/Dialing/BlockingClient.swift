@@ -37,6 +37,8 @@ package enum RequestFailure: Error, CustomStringConvertible {
 package struct BlockingClient {
     package let loop: Loop
     package let deadline: Instant
+    /// See `Dialer.isPublicOnly`. It does not apply to a proxy.
+    package var isPublicOnly = false
     private let bytesMax: Int
 
     /// `bytesMax` limits each response's body.
@@ -75,6 +77,7 @@ package struct BlockingClient {
     {
         let resolver = Resolver(loop)
         let direct = Dialer(loop: loop, resolver: resolver, host: server.host, port: server.port)
+        direct.isPublicOnly = isPublicOnly
         let dialer = proxy.map { Dialer(loop: loop, resolver: resolver, host: $0.proxy.host, port: $0.proxy.port) } ?? direct
         let tunnel = proxy.map { ProxyTunnel(proxy: $0, to: server) }
         let target = tls.map { TLSTarget(engine: TLSEngine(loop), context: $0, name: $0.serverName(for: server.host)) }

@@ -45,6 +45,8 @@ package final class ChannelDial {
     private(set) var answerDeadline = Instant.never
     /// What came of the channel's bytes with the proxy's answer.
     package private(set) var early: [UInt8] = []
+    /// Whether the proxy has refused in a way that another attempt would not change.
+    package private(set) var isRefusedByProxy = false
 
     /// The longest that a handshake may take, whatever is left of the time, unless there is no time limit.
     private static let handshakeMax = Duration.seconds(10)
@@ -133,6 +135,7 @@ package final class ChannelDial {
             case .failure(let failure):
                 tunnel.logins?.note(failure.rejectsCredentials ? .rejected : .unknown, from: tunnel.proxy.proxy, now: loop.now)
                 if let peer, failure.isOutage { noteHandshake(with: peer, since: began, succeeded: false) }
+                isRefusedByProxy = !failure.isOutage
                 finish(.failure(tunnel.error(failure)))
             case .success(let early):
                 tunnel.logins?.note(.accepted, from: tunnel.proxy.proxy, now: loop.now)

@@ -80,6 +80,8 @@ package final class Dialer {
     package var answered: ([SocketAddress]) -> Void = { _ in }
     /// The only addresses that it connects to, whatever the name resolves to. Nil: any.
     var allowed: AllowedAddresses?
+    /// Whether it connects only to addresses on the internet, whatever the name resolves to.
+    package var isPublicOnly = false
     /// Set for the way to a server.
     var tuning: PathTuning?
     /// Sizes each connection's receive buffer.
@@ -198,6 +200,10 @@ package final class Dialer {
         }
         let chosen = dial.choice.applied(to: self.addresses)
         let addresses = chosen.isEmpty ? self.addresses : chosen
+        if isPublicOnly {
+            let reachable = addresses.filter { if case .network(let peer) = $0 { peer.ip.isPublic } else { false } }
+            return reachable.isEmpty ? dial.refuse(DownloadTrail.leadsInside) : dial.begin(with: reachable)
+        }
         guard let allowed else { return dial.begin(with: addresses) }
         let permitted = addresses.filter { if case .network(let peer) = $0 { allowed.contains(peer.ip, port: peer.port) } else { false } }
         guard permitted.isEmpty else { return dial.begin(with: permitted) }
@@ -206,7 +212,7 @@ package final class Dialer {
 
     /// Nil if the dial simply tries `addresses` in turn.
     fileprivate func plan(for choice: AddressChoice) -> DialPlan? {
-        guard listed.count > 1, allowed == nil else { return nil }
+        guard listed.count > 1, allowed == nil, !isPublicOnly else { return nil }
         switch choice {
         case .any, .first:
             return nil

@@ -149,9 +149,6 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             respondError(status: error.status, error.reason)
             return
         }
-        if target.path == "/fleet/orders" {
-            return respondError(status: 410, "orders need this version of piko, and a key from piko server admin-key NAME --deploy")
-        }
         guard let route = AdminRoute(path: target.path) else { return notFound() }
         guard head.method == .get || head.method == .head else {
             respondError(status: 405, "method not allowed")

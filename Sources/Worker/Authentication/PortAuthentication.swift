@@ -273,6 +273,11 @@ extension Authentications {
         }
     }
 
+    /// The request's token, if that is an invite which would open some endpoint now.
+    func validInvite(_ head: borrowing Head, _ bytes: Span<UInt8>) -> TokenPermission? {
+        if case .valid(let invite) = findInvite(head, bytes) { invite } else { nil }
+    }
+
     /// A revoked invite gets its hint at an unknown tenant too. Otherwise the hint would reveal which tenants exist.
     func tenant(ofClient head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) -> Tenant? {
         do throws(HTTPError) {

@@ -131,6 +131,10 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     func lookedUp() { runPhases() }
 
     private func refuseClient(_ error: HTTPError) {
+        if error.cause == .tokenEndpoint, let invite = withHeadBytes({ port.authentications.validInvite(head, $0) }) {
+            request.nameRefusedUser(invite)
+            port.visits.noteRefusal(of: request, from: clientAddress.ip)
+        }
         let pause = http2?.client.refusals.spend(at: context.loop.now) ?? refusals.spend(at: context.loop.now)
         // A delay on a balancer's connection would hit other clients.
         guard pause > .zero, !comesFromOurs, forwarding != .extend else { return respondError(error) }

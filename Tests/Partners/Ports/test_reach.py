@@ -2,11 +2,14 @@
 # ruff: noqa: F811
 
 import contextlib
+import json
 import os
 import pwd
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -81,3 +84,29 @@ def test_a_grant_opens_and_closes_real_sessions(postgres: int, sshd: int, team: 
         succeeds("users", "change", "bob", "--reach", "", *first.control)
         assert all(session.wait(2 * SLOW) != 0 for session in sessions)
     assert reaches() == [False, False]
+
+
+@pytest.mark.parametrize("interruption", ["none", "restart", "upgrade"])
+def test_reach_for_a_time_ends_an_ssh_session(sshd: int, team: Team, program: Any, tmp_path: Path, interruption: str) -> None:
+    first, second = (team.add() for _ in range(2))
+    first.agent(program, first.invite("pump"), "tcp", "pump-ssh", sshd)
+    bob = Laptop(tmp_path / "bob", program)
+    assert bob.log_in(second, first.invite("bob")).returncode == 0
+    ssh, environment = ["ssh", "-F", str(tmp_path / "ssh"), "pump-ssh"], {**os.environ, **bob.environment}
+
+    def reaches() -> bool:
+        return subprocess.run([*ssh, "true"], env=environment, capture_output=True, timeout=DEADLINE, check=False).returncode == 0
+
+    granted = json.loads(succeeds("users", "change", "bob", "--reach", "pump-ssh", "--for", f"{int(15 * SLOW)}s", *first.control))
+    end = datetime.fromisoformat(granted["timed_reach"][0]["expires"]).timestamp()
+    if interruption == "restart":
+        second.stop()
+        second.start()
+    wait_until(reaches, DEADLINE)
+    with subprocess.Popen([*ssh, "echo 1; cat"], env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as session:
+        assert session.stdout and session.stdout.readline() == b"1\n"
+        if interruption == "upgrade":
+            succeeds("server", "upgrade", "--binary", BIN / "piko", *second.control)
+        assert session.wait(15 * SLOW + DEADLINE) != 0
+        assert 0 <= time.time() - end <= 2
+    assert not reaches()

@@ -338,3 +338,51 @@ part_apt() {
     start_afresh
     eventually 'it also serves after a fresh start' serves "$installed"
 }
+
+part_rotation() {
+    keep good
+    check 'a repeat' update good
+    check 'changes nothing' grep -F '1 unchanged' <<<"$said"
+    openssl pkey -in "$site/other.key" -pubout >>"$disk/etc/piko/update-keys.pem"
+    sign good other
+    # No download is needed.
+    rm "$updates/$part-good"/piko-agent-*
+    touch "$updates/$part-good/piko-agent-$(later_version 1)-linux-$architecture"
+    check 'the same text under a new key' update good
+    check 'gets a trial' grep -F '1 updated' <<<"$said"
+    openssl pkey -in "$site/other.key" -pubout >"$disk/etc/piko/update-keys.pem"
+    power_off
+    power_on
+    cable up
+    eventually 'without the old key, the kept program serves after a boot' serves "$kept"
+}
+
+is_replaced() {
+    if wait "$order"; then fail 'the earlier command has succeeded'; fi
+    check 'the earlier command is told why' grep -F 'replaced by a later order' "$work/order.log"
+}
+
+part_two_commands() {
+    local first
+    on_trial good
+    first=$(show MainPID)
+    check 'a second command for the same update' update good
+    is_replaced
+    check 'the program has started once' test "$(show MainPID)" = "$first"
+    eventually 'and is kept' listed_as kept
+    on_trial second
+    check 'a revert during a trial' revert
+    is_replaced
+    eventually 'the installed program serves' serves "$installed"
+    check 'no program is stored' test -z "$(find "$disk$state" -name piko-agent)"
+}
+
+# The program that downloads must follow redirects, so an update with a direct URL comes first.
+part_redirect() {
+    keep direct
+    publish moved
+    sed -i "1s|https://updates.$domain|http://10.78.0.1:3000|" "$updates/$part-moved/update"
+    sign moved
+    check 'an update through a redirect' update moved
+    eventually 'its program serves' serves "$(stored "$digest")"
+}

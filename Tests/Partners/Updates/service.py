@@ -1,4 +1,7 @@
-"""The web service of all devices. A POST to /slow/NAME takes 3 s, and one to /endless/NAME does not end. Both create the file NAME."""
+"""The web service of all devices. A POST to /slow/NAME takes 3 s, and one to /endless/NAME does not end. Both create the file NAME.
+
+A GET redirects to the same path at the host of the programs.
+"""
 
 import sys
 import time
@@ -7,6 +10,11 @@ from pathlib import Path
 
 
 class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(302)
+        self.send_header("Location", f"https://updates.piko.test{self.path}")
+        self.end_headers()
+
     def do_POST(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         kind, _, name = self.path[1:].partition("/")

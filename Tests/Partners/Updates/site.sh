@@ -71,7 +71,8 @@ with_device() {
         disk=$work/disk
         power_on
         cable up
-        check 'the package' device sh -c 'dpkg --install /packages/piko-agent_*'
+        cp "${installed_package:-$(echo "$work"/packages/piko-agent_*)}" "$disk/root/installed.deb"
+        check 'the package' device dpkg --install /root/installed.deb
         configure
         check 'the agent starts' device systemctl enable --now piko-agent
         name=$(journal | grep -om 1 'pump-[a-z0-9]*' | head -n 1)

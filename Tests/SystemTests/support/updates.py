@@ -58,7 +58,7 @@ class RangeHandler(BaseHTTPRequestHandler):
         self.send_response(status)
         if status == 206:
             self.send_header("Content-Range", f"bytes {first}-{first + len(body) - 1}/{host.claimed_size or len(content)}")
-        self.send_header("Location", "/elsewhere")
+        self.send_header("Location", host.location(self.path))
         if host.is_chunked(first):
             self.send_header("Transfer-Encoding", "chunked")
             body = b"%x\r\n%b\r\n0\r\n\r\n" % (len(body), body)
@@ -85,6 +85,7 @@ class ProgramHost(ThreadingHTTPServer):
         self.is_chunked, self.drops = lambda offset: False, False
         self.unsent_bytes, self.open = 0, set()
         self.status = lambda offset: None
+        self.location = lambda path: "/elsewhere"
         self.url = f"{'https' if certificates else 'http'}://127.0.0.1:{self.server_port}"
         if certificates:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -116,8 +117,8 @@ class ProgramHost(ThreadingHTTPServer):
 class ManagedDevice:
     """An enrolled agent with the folders and variables that the packaged unit gives it. `prefix` is a command that runs it."""
 
-    def __init__(self, fleet, port, keys, flags=(), environment=None, prefix=(), skips_time=False):
-        self.fleet, self.prefix = fleet, prefix
+    def __init__(self, fleet, port, keys, flags=(), environment=None, prefix=(), skips_time=False, programs=BIN):
+        self.fleet, self.prefix, self.programs = fleet, prefix, programs
         self.folder = fleet.folder / f"device-{next(NUMBERS)}"
         self.state, self.runtime, self.config = self.folder / "state", self.folder / "run", self.folder / "agent.yaml"
         for folder in (self.folder, self.state, self.runtime):
@@ -140,7 +141,7 @@ class ManagedDevice:
         wait_until(lambda: self.facts.get("instance") or self.facts.get("host"), 30 * SLOW, self.program.tail, every=0.05)
 
     def start(self):
-        words = [*self.prefix, BIN / "piko-agent", "agent", "start", "--config.path", self.config, *self.flags]
+        words = [*self.prefix, self.programs / "piko-agent", "agent", "start", "--config.path", self.config, *self.flags]
         self.heard_from = len(self.manager.heard)
         self.program = Program(words, environment=self.environment, before_exec=os.setsid)
         self.manager.wait(READY="1", after=self.heard_from)

@@ -4,6 +4,9 @@ import base64
 import hmac
 import json
 import re
+import shutil
+import socket
+import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,10 +16,11 @@ from urllib.parse import urlencode
 
 from peer.http1 import Connection, request, wait_until
 from support.api import admin_port
-from support.domain import DEADLINE
+from support.domain import DEADLINE, certificate, piko
 from support.events import call
 from support.tenants import import_tenants
 from support.tokens import SECRET, token
+from support.users import Member
 
 STORE_BYTES = 56 << 20
 FILE_BYTES = STORE_BYTES // 256
@@ -34,6 +38,44 @@ def wait_visit(node: Any, visitor: str, event: str = "connected", timeout: float
         return [one for one in visits(node, visitor) if one["event"] == event]
 
     return wait_until(find, timeout, lambda: (visitor, event, visits(node)), 0.2)[-1]
+
+
+def rfc3339(seconds: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+def open_stream(node: Any, credential: str, endpoint: str, source: str = "127.0.0.1") -> ssl.SSLSocket | None:
+    """A raw connection to TENANT/NAME from that address, or None if the node refuses it."""
+    tenant, name = endpoint.split("/")
+    context = ssl.create_default_context(cafile=certificate() / "cert")
+    client = context.wrap_socket(socket.create_connection(("127.0.0.1", node.port), DEADLINE, (source, 0)), server_hostname="localhost")
+    fields = ["Host: forward.localhost", "Connection: Upgrade", "Upgrade: piko-raw/1", f"x-piko-tenant-id: {tenant}"]
+    fields += [f"Authorization: Bearer {credential.rsplit('~', maxsplit=1)[-1]}"]
+    client.sendall("\r\n".join([f"GET /_piko/v1/tcp/{name} HTTP/1.1", *fields, "", ""]).encode())
+    if client.recv(4_096).startswith(b"HTTP/1.1 101"):
+        return client
+    client.close()
+    return None
+
+
+def serve_streams(gateway: Any, node: Any, tenant: str, *names: str) -> list[Any]:
+    """Adds a private tenant with these TCP endpoints, and returns their agents."""
+    call(node, "PUT", f"tenants/{tenant}", {})
+    made = call(node, "POST", f"tenants/{tenant}/tokens", {"sub": "site"})["token"]
+    return [node.agent(gateway.program, made, "tcp", name, gateway.service.port, "--connect.tenant-id", tenant) for name in names]
+
+
+def join(gateway: Any) -> Any:
+    """Adds a node, although the first one may be gone."""
+    name = f"new{len(list(gateway.folder.glob('new*')))}"
+    flags = gateway.nodes[0].flags
+    kept = flags[flags.index("--cluster.gossip.secret-keys") :][:6]
+    (gateway.folder / name / "state").mkdir(0o700, parents=True)
+    shutil.copy(gateway.nodes[0].state / "records.key", gateway.folder / name / "state")
+    peer = gateway.nodes[0].ready["gossip_addr"]
+    gateway.nodes.append(Member(gateway.folder / name, *kept, "--cluster.join", peer, "--cluster.node-id", name))
+    wait_until(lambda: piko("events", *gateway.nodes[-1].control).returncode == 0, DEADLINE, every=0.2)
+    return gateway.nodes[-1]
 
 
 def measured(node: Any, name: str) -> float:
@@ -62,7 +104,7 @@ def fill_store(state: Path, party: Callable[[int], tuple[str, str]], size: int =
                 head = f"{endpoint.partition('/')[0]}/ {visitor}\t{endpoint}"
                 for later, facts in enumerate([{"event": "connected"}, {"event": "disconnected", "seconds": 5}]):
                     rest = json.dumps({**facts, "address": "203.0.113.30", "node": "0a1b2c3d"}, separators=(",", ":"))
-                    written += output.write(sealed(f"{start + count * 10_000 + later * 5_000:012x}{count:012x}\t{head}\t{rest}"))
+                    written += output.write(sealed(f"{start + count * 10_000 + later * 5_000:012x}{2 * count + later:012x}\t{head}\t{rest}"))
                 count += 1
     return count
 

@@ -219,7 +219,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
         // Streams on data connections outlive their tunnel. Another node may have released the claim a moment ago.
         let rules = UserClaims(owners: owners.index)
         for claim in store.index.records.values where !claim.isReleased || facts.holds(.use(claim.name)) {
-            guard let user = rules.user(of: claim), users.contains(user.id), user.access.hasLost(claim.name) else { continue }
+            guard let user = rules.user(of: claim), users.contains(user.id), user.hasLost(claim.name) else { continue }
             guard disconnected.updateValue(claim.granted, forKey: claim.name) != claim.granted else { continue }
             var order = DisconnectOrder(number: Random.number())
             (order.endpoint, order.subject) = (
@@ -244,7 +244,7 @@ final class ClaimKeeper: NodeFeature, OperationSource {
             guard let user = rules.user(of: claim), changed.isEmpty ? claim.granted + 60_000 < now : changed.contains(user.id) else {
                 return false
             }
-            return user.access.hasLost(claim.name)
+            return user.hasLost(claim.name)
         }
     }
 
@@ -293,8 +293,8 @@ final class ClaimKeeper: NodeFeature, OperationSource {
             do throws(ClaimRefusal) {
                 let claims = try index.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
                 // The worker may have checked the token just before the user's record changed.
-                let (access, hasEnded) = (owners.index.users[line.offer.holder]?.access, owners.index.ended.contains(line.offer.holder))
-                guard let lost = claims.first(where: { hasEnded || access?.hasLost($0.name) == true }) else {
+                let (user, hasEnded) = (owners.index.users[line.offer.holder], owners.index.ended.contains(line.offer.holder))
+                guard let lost = claims.first(where: { hasEnded || user?.hasLost($0.name) == true }) else {
                     if !dropped.isEmpty { release { dropped.contains($0) } }
                     return .success(claims.map { index[$0.name] == nil ? TenantClaimTags.marking($0, in: config) : $0 })
                 }

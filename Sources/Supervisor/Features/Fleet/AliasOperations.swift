@@ -1,4 +1,4 @@
-// /api/v1/devices/NAME/alias: gives a device a name that people can read.
+// /api/v1/aliases and devices/NAME/alias: gives a device a name that people can read.
 
 import PikoControl
 import PikoDocuments
@@ -12,10 +12,13 @@ struct AliasOperations: OperationSource {
         let path = "devices/{name}/alias"
         let tenant = [Parameter("tenant")]
         return [
+            Operation("listAliases", .get("aliases"), for: .visitor, "List the aliases of all devices.", run: list),
             Operation("setDeviceAlias", .put(path), audit: "device.name", parameters: tenant, "Give a device an alias.", run: set),
             Operation("removeDeviceAlias", .delete(path), audit: "device.unname", parameters: tenant, "Remove its alias.", run: remove),
         ]
     }
+
+    private func list(_ call: Call<NoInput, AliasList>) { call.reply(AliasList(aliases: aliases.index.aliases)) }
 
     private func set(_ call: Call<DeviceAlias, NamedDevice>) {
         let alias = call.input.alias

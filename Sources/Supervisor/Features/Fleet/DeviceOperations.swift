@@ -108,6 +108,15 @@ struct DeviceOperations: OperationSource, AgentDirectory {
         }
     }
 
+    /// The keys of the devices with this name or alias, which may have its tenant in front.
+    func findDevices(called name: String, _ done: @escaping ([String]) -> Void) {
+        guard DeviceAlias.hasDeviceID(name) else { return done(aliases.devices(called: name).sorted()) }
+        fetch([name], from: facts.liveNodes) { exact, _ in
+            if name.contains("/") { return done(Array(exact.keys)) }
+            findTenants(withDevice: name) { done(Array(exact.keys) + Set($0).sorted().map { "\($0)/\(name)" }) }
+        }
+    }
+
     private func list(_ call: Call<NoInput, Page<DeviceDocument>>) throws {
         let query = try ListQuery(call.query, states: DeviceState.words, others: ["tenant"])
         scan(page: 0, Search(call: call, query: query, nodes: index.liveNodes, missing: index.nodes(.unreachable)))

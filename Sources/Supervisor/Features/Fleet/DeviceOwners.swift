@@ -2,6 +2,7 @@
 
 import PikoAuthentication
 import PikoControl
+import PikoFeatureSeam
 import PikoJSON
 import PikoOwners
 import PikoRecords
@@ -67,7 +68,7 @@ final class DeviceOwners {
     /// Whether a user's name keeps devices with this prefix from enrolling.
     func belongsToUser(prefix: String) -> Bool {
         guard let word = OwnerName.firstWord(of: prefix) else { return false }
-        return table.index.users(named: word).contains { table.index.access(of: $0).barsDevices(under: word) }
+        return table.index.users(named: word).contains { table.index.access(of: $0, at: StateFolder.now).barsDevices(under: word) }
     }
 
     /// Whether devices with this prefix would start a fleet that gets a user's routes, header values or visitors.

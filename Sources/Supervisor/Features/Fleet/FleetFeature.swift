@@ -20,19 +20,23 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private let enrolment: EnrolmentOperation
     private let log: Logger
     private let auditLog: AuditLog
+    private let calls: NodeCalls
     private let processes: ProcessTable
     private let inventory: InventoryStore
     private let duplicates: DuplicateWatch
     private let shared: DeviceRecords
     private let removed: RemovedDevices
     private let records: RecordStore
-    /// Takes orders to other nodes.
-    private var question: ClusterQuestion!
+    private var orders = OrderLedger()
     /// All workers ask this one ledger.
     private var proofs = ProofLedger(now: SystemClock.now)
 
     private static let devicesPerOrderMax = 100
     private static let instancesPerOrderMax = 4
+    /// Devices ignore an order with a longer ID.
+    private static let idBytesMax = 64
+    private static let service = "devices"
+    private static let upgrading = "the node is being upgraded; try again"
     private static let unknownAction = "unknown action; apply, diagnose, update, revert and forget are known"
 
     init(
@@ -41,6 +45,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     ) {
         log = parts.log
         auditLog = parts.audit
+        calls = parts.calls
         processes = registry.processes
         let owners = DeviceOwners(lifecycle: lifecycle, records: parts.records, table: table)
         enrolment = EnrolmentOperation(lifecycle: lifecycle, owners: owners, tokens: tokens)
@@ -50,9 +55,8 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         records = parts.records
         shared = DeviceRecords(parts, inventory)
         removed = RemovedDevices(parts, inventory)
-        question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] request, reply in
-            answer(request) { reply($0.body) }
-        }
+        calls.serve(Self.service) { [unowned self] request, _, reply in answer(JSONValue(document: request) ?? .null) { reply($0.body) } }
+        inventory.orderEnded = { [unowned self] in record(result: $1, of: $0) }
     }
 
     func start() {
@@ -110,13 +114,15 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
 
     var agents: any AgentDirectory { devices }
 
+    func findDevices(called name: String, _ done: @escaping ([String]) -> Void) { devices.findDevices(called: name, done) }
+
     var problems: [Problem] { duplicates.problems }
 
     private func give(_ call: Call<DeviceOrder, DeviceOrderAnswer>) throws {
         guard FleetOrder(json: call.input.order ?? .null) != nil else { throw Refusal(field: "order", Self.unknownAction) }
         func finish(_ body: [UInt8], failure kind: Refusal.Kind) {
             let answer = JSONValue(document: body) ?? .null
-            if let error = answer["error"]?.string { return call.refuse(Refusal(kind, error)) }
+            if let error = answer["error"]?.string { return call.refuse(Refusal(error == Self.upgrading ? .tryAgain : kind, error)) }
             call.reply(DeviceOrderAnswer(answer), audit: nil)
         }
         let source = call.caller.address.isEmpty ? "" : " from \(call.caller.address)"
@@ -126,11 +132,11 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         guard let node = request.node, node != "local", node != records.nodeID else {
             return answer(request.json) { finish($0.body, failure: Refusal.Kind(rawValue: $0.status) ?? .failed) }
         }
-        question.ask(request.json, of: [node]) { answers, failures in
-            guard let body = answers[node] else {
-                return call.refuse(Refusal(.incomplete, "node \(VisibleText.escaping(node)): \(failures[node] ?? "no answer")"))
+        calls.callWithRetries(node, Self.service, request.json.documentBytes) { result in
+            switch result {
+            case .success(let body): finish(body, failure: .incomplete)
+            case .failure(let failure): call.refuse(Refusal(.incomplete, "node \(VisibleText.escaping(node)): \(failure)"))
             }
-            finish(body, failure: .incomplete)
         }
     }
 
@@ -147,11 +153,21 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         guard order.json.documentBytes.count <= PushedListeners.bytesMax + 2_048 else {
             return reply(.failure(400, "the order is too large"))
         }
-        guard inventory.isRunning else { return reply(.failure(503, "the node is being upgraded; try again")) }
-        let reached = wanted.filter { order.action == .forget ? inventory.forget($0) : send(order, to: $0) }
-        if order.action == .forget { inventory.aliases.release(reached) }
-        // The command repeats an update until it has ended. That is no news for a device that has reported the order.
-        let informed = reached.filter { order.id == nil || inventory[$0]?.order != order.id }
+        guard inventory.isRunning else { return reply(.failure(503, Self.upgrading)) }
+        let listed = Self.ledgerOrder(order)
+        var answer = DeviceOrderAnswer()
+        var informed: [String] = []
+        for device in wanted {
+            if let listed, inventory[device]?.isEnrolled == true, !orders.admit(listed, for: device, at: SystemClock.now) {
+                answer.replaced.append(device)
+            } else if order.action == .forget ? inventory.forget(device) : send(order, to: device) {
+                answer.reached.append(device)
+                // Commands repeat their orders, also at the next node if a device moves.
+                let isFirst = listed == nil || orders.noteSent(to: device)
+                if isFirst, order.id == nil || inventory[device]?.order != order.id { informed.append(device) }
+            }
+        }
+        if order.action == .forget { inventory.aliases.release(answer.reached) }
         if !informed.isEmpty {
             audit(order, reached: informed)
             log.info(.server, "fleet order") {
@@ -162,10 +178,36 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
             }
         }
         // A repeated order reaches no device, but must fail too. 503 would make the worker repeat it.
-        inventory.save(pagesOf: order.action == .forget ? wanted : []) { failure in
+        inventory.save(pagesOf: order.action == .forget ? wanted : []) { [answer] failure in
             if let failure { return reply(.failure(500, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")) }
-            reply(Report(JSONValue(fields: ["reached": JSONValue(strings: reached)])))
+            reply(Report(answer.json))
         }
+    }
+
+    /// Nil unless the order changes a device's program.
+    private static func ledgerOrder(_ order: FleetOrder) -> OrderLedger.Order? {
+        guard let id = order.id, id.utf8.count <= idBytesMax else { return nil }
+        let version: String
+        switch order.action {
+        case .update(let update, _): version = (try? UpdateText(Array(update.text.utf8)))?.version.description ?? "unknown"
+        case .revert: version = ""
+        case .apply, .diagnose, .forget: return nil
+        }
+        return OrderLedger.Order(id: id, action: order.action.name, author: order.author ?? "", version: version)
+    }
+
+    /// Adds the end of an order to the device's history.
+    private func record(result: JSONValue, of device: String) {
+        guard let order = orders.end(result.text("id"), at: device) else { return }
+        var outcome = "done"
+        if result.text("state") != "done" {
+            let reason = String(result.text("detail").unicodeScalars.prefix(300))
+            outcome = "\(result["refused"] == .bool(true) ? "refused" : "failed"): \(reason)"
+        }
+        let detail = order.version.isEmpty ? outcome : "version \(order.version), \(outcome)"
+        var entry = AuditEntry(action: "device.\(order.action)", detail: detail, subject: device)
+        entry.takesOwnersRoom = true
+        auditLog.keep(entry, Caller(role: .admin, author: order.author))
     }
 
     /// Orders also come from other nodes, so the node that carries one out writes the line.

@@ -13,6 +13,8 @@ final class InventoryStore {
     /// Gets the key of a device when one of its agent processes comes or goes.
     var instancesChanged: (String) -> Void = { _ in }
     var deviceReported: (_ key: String) -> Void = { _ in }
+    /// Gets the member `order` of a device's report, once that order has ended.
+    var orderEnded: (_ key: String, _ result: JSONValue) -> Void = { _, _ in }
     var deviceForgotten: (_ key: String) -> Void = { _ in }
     var entryRemoved: (_ key: String, InventoryPage.Entry) -> Void = { _, _ in }
     let owners: DeviceOwners
@@ -99,6 +101,7 @@ final class InventoryStore {
         let dropped = pages[page].note(key, facts, at: place, endpoint: endpoint, now: now)
         for _ in 0..<dropped { counters.count(fleet: .dropped) }
         if pages[page].entries[key]?.isEnrolled == true { deviceReported(key) }
+        if let result = facts["order"], ["done", "failed"].contains(result.text("state")) { orderEnded(key, result) }
         if pages[page].entries[key]?.instances.count ?? 0 != instances { instancesChanged(key) }
     }
 

@@ -52,8 +52,9 @@ final class VisitReporter {
         private var tokenID: UInt64 = 0
         private var login: UInt64 = 0
         private let endpoint: ObjectIdentifier
-        private let address: IPAddress?
+        fileprivate var address: IPAddress?
         private let isUserLogin: Bool
+        fileprivate var isRefused = false
 
         @inline(__always)
         init?(_ request: borrowing RequestPhases) {
@@ -67,7 +68,7 @@ final class VisitReporter {
                 tokenID = digests.id
             }
             if let visitor = request.visit?.visitor { login = visitor.digests[0].subject }
-            if holder == 0, login == 0, !isUserLogin { return nil }
+            if holder == 0, tokenID == 0, login == 0, !isUserLogin { return nil }
         }
     }
 
@@ -81,10 +82,10 @@ final class VisitReporter {
         fileprivate var lastUse = Instant(nanoseconds: 0)
         fileprivate var isListed = false
 
-        fileprivate init(_ key: Key, _ endpoint: Endpoint, _ report: VisitReport) {
+        fileprivate init(_ key: Key, _ endpoint: Endpoint, visitor: String, from address: IPAddress?) {
             self.key = key
             self.endpoint = endpoint
-            self.report = report
+            report = VisitReport(visitor: visitor, endpoint: endpoint.name, address: address?.description ?? "unknown")
         }
     }
 
@@ -110,6 +111,14 @@ final class VisitReporter {
         self.supervisor = supervisor
     }
 
+    /// Counts a request that was refused because its user has no reach.
+    func noteRefusal(of request: borrowing RequestPhases, from address: IPAddress?) {
+        guard var key = Key(request), let endpoint = request.target.endpoint, case .user(let name)? = request.principal else { return }
+        key.isRefused = true
+        key.address = address
+        _ = resume(entries[key] ?? Entry(key, endpoint, visitor: VisitReport.refusedPrefix + name, from: address))
+    }
+
     /// Nil if the visitor has no name.
     fileprivate func entry(for key: Key, of request: borrowing RequestPhases) -> Entry? {
         if let latest, latest.isListed, latest.key == key { return latest }
@@ -120,8 +129,7 @@ final class VisitReporter {
     @inline(never)
     private func newEntry(for key: Key, of request: borrowing RequestPhases) -> Entry? {
         guard let endpoint = request.target.endpoint, let visitor = request.principal?.text else { return nil }
-        let report = VisitReport(visitor: visitor, endpoint: endpoint.name, address: request.address?.description ?? "unknown")
-        return resume(Entry(key, endpoint, report))
+        return resume(Entry(key, endpoint, visitor: visitor, from: request.address))
     }
 
     /// Lists and reports a visit, unless another connection has done so.

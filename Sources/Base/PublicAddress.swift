@@ -1,6 +1,4 @@
-// Which addresses belong to the internet. A URL that comes through the API must not lead into the server's own network.
-
-package import PikoBase
+// Which addresses belong to the internet. A stranger's URL must not lead into a server's or a device's own network.
 
 extension IPAddress {
     private static let unicast = AddressBlocks(checked: ["0.0.0.0/0", "2000::/3"])
