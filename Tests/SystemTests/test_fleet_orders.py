@@ -10,7 +10,7 @@ import time
 import pytest
 
 from peer.http1 import Connection, wait_until
-from programs import BIN, SLOW
+from programs import BIN, ENVIRONMENT, SLOW
 from support import releases
 from support.api import Api
 from support.certificates import certificates  # noqa: F401
@@ -91,7 +91,7 @@ def test_a_crash_on_trial_ends_the_old_process_despite_an_open_request(fleet, ma
 
 def test_a_download_follows_redirects_and_returns_when_the_target_expires(fleet, managed, signer, program_host, certificates, monkeypatch):
     # The system trusts the target, and root_cas does not.
-    monkeypatch.setenv("SSL_CERT_FILE", str(certificates / "authority.pem"))
+    monkeypatch.setitem(ENVIRONMENT, "SSL_CERT_FILE", str(certificates / "authority.pem"))
     device = managed(flags=["--connect.tls.root-cas", certificate() / "cert"])
     with contextlib.closing(ProgramHost(certificates)) as target:
         target.files = program_host.files

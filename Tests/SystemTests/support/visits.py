@@ -48,7 +48,9 @@ def open_stream(node: Any, credential: str, endpoint: str, source: str = "127.0.
     """A raw connection to TENANT/NAME from that address, or None if the node refuses it."""
     tenant, name = endpoint.split("/")
     context = ssl.create_default_context(cafile=certificate() / "cert")
-    client = context.wrap_socket(socket.create_connection(("127.0.0.1", node.port), DEADLINE, (source, 0)), server_hostname="localhost")
+    context.check_hostname = False
+    plain = socket.create_connection(("127.0.0.1", node.port), DEADLINE, (source, 0))
+    client = context.wrap_socket(plain, server_hostname="forward.localhost")
     fields = ["Host: forward.localhost", "Connection: Upgrade", "Upgrade: piko-raw/1", f"x-piko-tenant-id: {tenant}"]
     fields += [f"Authorization: Bearer {credential.rsplit('~', maxsplit=1)[-1]}"]
     client.sendall("\r\n".join([f"GET /_piko/v1/tcp/{name} HTTP/1.1", *fields, "", ""]).encode())
