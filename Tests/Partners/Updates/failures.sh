@@ -374,7 +374,7 @@ part_two_commands() {
     check 'a revert during a trial' revert
     is_replaced
     eventually 'the installed program serves' serves "$installed"
-    check 'no program is stored' test -z "$(find "$disk$state" -name piko-agent)"
+    check 'no program is stored' test -z "$(find "$disk$state" -type f -name piko-agent)"
 }
 
 # The program that downloads must follow redirects, so an update with a direct URL comes first.

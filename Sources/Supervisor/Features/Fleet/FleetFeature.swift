@@ -27,7 +27,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     private let shared: DeviceRecords
     private let removed: RemovedDevices
     private let records: RecordStore
-    private var orders = OrderLedger()
+    private var orders = RecentOrders()
     /// All workers ask this one ledger.
     private var proofs = ProofLedger(now: SystemClock.now)
 
@@ -185,7 +185,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
     }
 
     /// Nil unless the order changes a device's program.
-    private static func ledgerOrder(_ order: FleetOrder) -> OrderLedger.Order? {
+    private static func ledgerOrder(_ order: FleetOrder) -> RecentOrders.Order? {
         guard let id = order.id, id.utf8.count <= idBytesMax else { return nil }
         let version: String
         switch order.action {
@@ -193,7 +193,7 @@ final class FleetFeature: NodeFeature, OperationSource, AgentHistory {
         case .revert: version = ""
         case .apply, .diagnose, .forget: return nil
         }
-        return OrderLedger.Order(id: id, action: order.action.name, author: order.author ?? "", version: version)
+        return RecentOrders.Order(id: id, action: order.action.name, author: order.author ?? "", version: version)
     }
 
     /// Adds the end of an order to the device's history.

@@ -4,7 +4,7 @@
 import PikoBase
 
 /// Remembers a few orders for each device, the current one last.
-struct OrderLedger {
+struct RecentOrders {
     struct Order: Equatable {
         let id: String
         let action: String
