@@ -22,7 +22,7 @@ import Testing
 
     private func documents(_ bytes: [UInt8]?) -> [VisitDocument] {
         let lines = EventLines(bytes: bytes ?? [])
-        return lines.lines.compactMap(lines.visit)
+        return lines.lines.compactMap { lines.visit($0, showsLength: true) }
     }
 
     private func openDetails(_ open: OpenVisits, of subject: String) -> [String] {
