@@ -333,6 +333,7 @@ def test_visits_beside_the_previous_release_and_through_a_rollback(gateway, monk
         wait_until(lambda: piko("events", *node.control).returncode == 0, DEADLINE)
 
     switch(first, BIN)
+    monkeypatch.undo()
     open_session(first, ada).close()
     found = wait_visit(first, "user ada")
     wait_until(lambda: found["id"] in stored(second), DEADLINE)
