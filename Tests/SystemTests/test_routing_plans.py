@@ -9,8 +9,10 @@ import pytest
 
 from peer.http1 import Connection, wait_until
 from programs import BIN, scaled
+from support import releases
+from support.api import Api, new_key
 from support.domain import succeeds
-from support.joined import DEADLINE, DOMAIN
+from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
 from support.routes import gateway, shared_gateway  # noqa: F401
 
 HOST = "api.example.org"
@@ -33,7 +35,7 @@ def test_a_share_holds_at_every_node(gateway):
     gateway.site("ada-share", 0)
     gateway.site("ada-share", 0)
     gateway.site("ada-share-next", 1)
-    gateway.apply(route("ada-share", split={"ada-share-next": 10}), endpoints=[])
+    gateway.apply(route("ada-share", split={"ada-share-next": 10}), rules=[])
     gateway.expect(HOST, "ada-share", "ada-share-next")
     count, margin = scaled(5_000, 1_000), scaled(0.02, 0.05)
     for node in gateway.nodes:
@@ -47,7 +49,7 @@ def test_a_growing_share_fails_no_request_and_moves_no_sticky_visitor_back(gatew
     gateway.site(old, 0)
     gateway.site(new, 1)
     rules = [{"match": f"{old}*", "affinity": affinity}]
-    gateway.apply(route(old, split={new: 0}), endpoints=rules)
+    gateway.apply(route(old, split={new: 0}), rules=rules)
     gateway.expect(HOST, old)
     jars = {f"127.0.1.{number}": {} for number in range(1, 25)}
 
@@ -77,7 +79,7 @@ def test_a_growing_share_fails_no_request_and_moves_no_sticky_visitor_back(gatew
     try:
         steps = [set()]
         for share in 20, 60, 100:
-            gateway.apply(route(old, split={new: share}), endpoints=rules)
+            gateway.apply(route(old, split={new: share}), rules=rules)
             steps += wait_until(movers, DEADLINE, "the same sides at all nodes")
             assert steps[-2] <= steps[-1]
         assert loader.is_alive()
@@ -91,7 +93,7 @@ def test_a_header_chooses_exactly_and_never_falls_back(gateway):
     gateway.site("ada-beta", 0)
     beta = gateway.site("ada-beta-next", 1)
     choice = {"name": "X-Beta", "values": {"a: b": "ada-beta-next", "off": "ada-beta"}}
-    gateway.apply(route("ada-beta", by_header=choice, split={"ada-beta-next": 0}), endpoints=[])
+    gateway.apply(route("ada-beta", by_header=choice, split={"ada-beta-next": 0}), rules=[])
     gateway.expect(HOST, "ada-beta-next", headers=[("x-beta", "a: b"), ("X-Beta", "off")])
     for headers in [("X-Beta", "off"), ("X-Beta", "a: b")], [("X_Beta", "a: b")], [("X-Beta", "A: B")]:
         answer = gateway.first.get(HOST, headers=[*headers, ("X-Set", "Vary: Accept")])
@@ -108,13 +110,13 @@ def test_a_stand_in_with_a_rule_of_its_own_is_left_out_and_says_so_everywhere(ga
     gateway.site("bob-open", 2)
     plan = route("ada-open", split={"ada-open-secret": 40, "ada-open-db": 20, "bob-open": 20})
     plan["by_header"] = {"name": "X-Beta", "values": {"1": "ada-open-secret"}}
-    gateway.apply(plan, endpoints=[])
+    gateway.apply(plan, rules=[])
     gateway.expect(HOST, "ada-open", "ada-open-secret")
     with gateway.nodes[2].connect(HOST) as running:
         before = len(secret.recorder.requests)
         running.send(f"GET / HTTP/1.1\r\nHost: {HOST}\r\nX-Beta: 1\r\nX-Wait: 600\r\n\r\n".encode())
         wait_until(lambda: len(secret.recorder.requests) > before, DEADLINE, "the request at the stand-in")
-        report = gateway.apply(plan, endpoints=[{"match": "ada-open-secret", "access": OFFICE}])
+        report = gateway.apply(plan, rules=[{"match": "ada-open-secret", "access": OFFICE}])
         assert running.read_until(b"\r\n").startswith(b"HTTP/1.1 403")
     reason = 'its rule for "ada-open-secret" does not apply to ada-open'
     assert reason in " ".join(report.split())
@@ -135,11 +137,11 @@ def test_a_stand_in_has_the_routes_guards_and_its_own_timeout(gateway):
     gateway.site("ada-slow-next", 1)
     plan = route("ada-slow", fallback=["ada-slow-next"])
     timeout = {"match": "ada-slow-next", "timeout": "300ms"}
-    gateway.apply(plan, endpoints=[timeout])
+    gateway.apply(plan, rules=[timeout])
     gateway.expect(HOST, "ada-slow-next")
     assert {node.get(HOST, headers=[("X-Wait", "20")]).status for node in gateway.nodes} == {504}
 
-    report = gateway.apply(plan, endpoints=[{"match": "ada-slow", "access": OFFICE, "timeout": "300ms"}])
+    report = gateway.apply(plan, rules=[{"match": "ada-slow", "access": OFFICE, "timeout": "300ms"}])
     assert 'but not at its own addresses. To cover both, let that rule match "ada-slow*"' in " ".join(report.split())
     gateway.expect(HOST, "ada-slow-next")
     for node in gateway.nodes:
@@ -152,7 +154,7 @@ def test_a_stand_in_has_the_routes_guards_and_its_own_timeout(gateway):
 
 def test_an_agents_own_guard_that_misses_a_stand_in_is_a_problem(gateway):
     gateway.site("ada-locked", 1, "--basic-auth", "ada:a long password")
-    gateway.apply(route("ada-locked", fallback=["ada-locked-west"]), endpoints=[])
+    gateway.apply(route("ada-locked", fallback=["ada-locked-west"]), rules=[])
     gateway.expect(HOST, 401)
     wait_until(lambda: "which does not cover ada-locked-west" in gateway.problems(gateway.nodes[1]), DEADLINE, gateway.problems)
     gateway.apply(route("ada-locked"))
@@ -169,7 +171,7 @@ def test_answers_need_no_agent_and_pass_the_endpoints_guards(gateway):
         route("ada-answer", path="/fixed", redirect="https://example.net/a?b#c", status=308),
         route("ada-answer-guarded", path="/inside", respond="secret"),
     ]
-    gateway.apply(*routes, endpoints=[{"match": "ada-answer-guarded", "access": OFFICE}])
+    gateway.apply(*routes, rules=[{"match": "ada-answer-guarded", "access": OFFICE}])
     gateway.expect(HOST, 503)
     node = gateway.nodes[1]
 
@@ -193,7 +195,7 @@ def test_answers_need_no_agent_and_pass_the_endpoints_guards(gateway):
 
 def test_a_rewrite_keeps_visitors_below_the_services_path(gateway):
     site = gateway.site("ada-app", 1)
-    gateway.apply(route("ada-app", rewrite="/app/"), route("ada-app", path="/v1", rewrite="/api/legacy"), endpoints=[])
+    gateway.apply(route("ada-app", rewrite="/app/"), route("ada-app", path="/v1", rewrite="/api/legacy"), rules=[])
     gateway.expect(HOST, "ada-app")
     token = [("Authorization", f"Bearer {gateway.tokens['ada'].split('~')[1]}")]
     for node in gateway.nodes:
@@ -240,9 +242,69 @@ def test_a_tenants_routes_take_the_same_keys(gateway):
 
 
 def test_a_stand_in_keeps_a_new_user_from_its_name(gateway):
-    gateway.apply(route("ada-named", fallback=["west-1"]), endpoints=[])
+    gateway.apply(route("ada-named", fallback=["west-1"]), rules=[])
     answer = gateway.api.send("PUT", "users/west", {})
     assert answer.status >= 400 and b"west-1" in answer.body
+
+
+def test_a_header_and_an_origin_share_one_line_of_vary(gateway):
+    gateway.site("ada-vary", 1)
+    plan = route("ada-vary", by_header={"name": "X-Beta", "values": {"1": "ada-vary-next"}})
+    gateway.apply(plan, rules=[{"match": "ada-vary", "cors_origins": ["*"]}])
+    gateway.expect(HOST, "ada-vary")
+    assert gateway.first.get(HOST, headers=[("X-Set", "Vary: Accept")]).all("vary") == ["Accept, Origin, X-Beta"]
+
+
+def test_rules_judge_the_rewritten_path(gateway):
+    gateway.site("ada-hooks", 1)
+    rule = {"match": "ada-hooks", "token": "required", "except_paths": ["/app/hook"]}
+    gateway.apply(route("ada-hooks", path="/v1", rewrite="/app"), route("ada-hooks", path="/app", rewrite="/admin"), rules=[rule])
+    gateway.expect(HOST, "ada-hooks", target="/v1/hook")
+    gateway.expect(HOST, 401, target="/app/hook")
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_800)
+def test_beside_the_previous_release(joined, monkeypatch, tmp_path):
+    """The second node runs whichever programs `link` leads to."""
+    previous = releases.built(releases.PREVIOUS)
+    link = tmp_path / "programs"
+
+    def switch(programs):
+        link.unlink()
+        link.symlink_to(programs)
+        return other.run("upgrade")
+
+    cluster = joined(1)
+    cluster.context.check_hostname = False
+    link.symlink_to(previous)
+    monkeypatch.setattr("support.joined.BIN", link)
+    first, other = cluster.nodes[0], cluster.join()
+    api = Api(first.admin, new_key(first.control[1]))
+    plain, answering = route("web"), route("web", respond="Closed")
+    tenant = {"public": True, "routes": [{**answering, "host": "acme.example.org"}]}
+    assert first.apply({"proxy.routes": [plain]}).returncode == 0
+    assert "proxy.routes.respond: node" in first.apply({"proxy.routes": [answering]}).stderr
+    assert "upgrade it first" in json.dumps(api("PUT", "tenants/acme", tenant, status=409))
+    cluster.config.write_text(json.dumps({"proxy.routes": [answering]}))
+    assert "upgrade it first" in first.run("reload").stderr
+    cluster.config.write_text("{}")
+
+    with other.connect(HOST) as kept:
+        kept.send(f"POST / HTTP/1.1\r\nHost: {HOST}\r\n".encode())  # keeps a worker of the previous release
+        assert switch(BIN).returncode == 0
+        wait_until(lambda: first.apply({"proxy.routes": [answering]}).returncode == 0, DEADLINE, "the upgrade's news", 0.2)
+        api("PUT", "tenants/acme", tenant)
+        other.wait_status("acme.example.org")
+        kept.send(b"\r\n")
+        assert kept.read_until(b"\r\n").startswith(b"HTTP/1.1 502")
+    assert other.get(HOST).body == b"Closed"
+    assert "can't read proxy.routes.respond" in switch(previous).stderr
+    assert first.apply({"proxy.routes": [plain]}).returncode == 0
+    assert "can't read routes.respond" in switch(previous).stderr
+    api("PUT", "tenants/acme", {"public": True})
+    wait_until(lambda: switch(previous).returncode == 0, DEADLINE, "the rollback", 0.5)
+    other.wait_status(HOST, 502)
 
 
 def test_the_longest_routes_survive_new_workers(new_node):

@@ -76,6 +76,14 @@ def access_token() -> str:
     return f"{signed}.{encoded(hmac.digest(ISSUER_KEY, signed.encode(), 'sha256'))}"
 
 
+def add_routes(bench: Bench, system: System, is_split: bool) -> None:
+    """Gives each of Ada's hosts a route. A split sends a tenth of its requests to the next endpoint."""
+    names = [host.partition(".")[0] for host in hosts("ada")]
+    splits = [{"split": {other: 10}} if is_split else {} for other in [*names[1:], names[0]]]
+    routes = [{"host": f"{name}.{DOMAIN}", "endpoint_id": name, **split} for name, split in zip(names, splits, strict=True)]
+    apply(bench, system, {"proxy.routes": routes})
+
+
 def guard_api(bench: Bench, system: System) -> None:
     """Gives Ada's endpoints jwt, a visitor's rate and CORS."""
     keys = bench.folder / "issuer.json"
@@ -85,6 +93,10 @@ def guard_api(bench: Bench, system: System) -> None:
         "proxy.issuers": [{"id": "id", "issuer": ISSUER, "jwks": {"endpoint": f"file://{keys}"}}],
         "rules": [{"match": "ada-*", "jwt": jwt, "max_visitor_rate": "1000000/m", "cors_origins": ["https://*.preview.example.com"]}],
     }
+    apply(bench, system, settings)
+
+
+def apply(bench: Bench, system: System, settings: object) -> None:
     command = [bench.binaries / "piko", "server", "apply", "-", "--server.control-socket", STATE_FOLDERS[system].with_suffix(".sock")]
     subprocess.run(command, input=json.dumps(settings), text=True, check=True, capture_output=True)
 

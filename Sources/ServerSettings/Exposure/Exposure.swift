@@ -79,7 +79,7 @@ package struct Exposure {
         judged.rules = rules
         judged.tenant = endpoint.tenant
         judged.hasSuspendedUser = endpoint.hasSuspendedUser
-        let entry = Exposure(judged, proxy: proxy, owners: owners, providers: providers).entry(at: address)
+        let entry = Exposure(judged, proxy: proxy, owners: owners, providers: providers, issuers: issuers).entry(at: address)
         return objection(toServing: main, rules) == nil ? entry : EntryPoint(address: address, guards: entry.guards, closure: .leftOut)
     }
 

@@ -33,6 +33,9 @@ public struct RoutePlan: Equatable, Sendable {
 
     public var isEmpty: Bool { self == RoutePlan() }
 
+    /// The first of the keys that it has.
+    package var firstKey: String? { chosenSettings.first?.path }
+
     /// Whether Piko answers by itself. The other keys have no effect then.
     public var answers: Bool { !redirect.isEmpty || !respond.isEmpty }
 

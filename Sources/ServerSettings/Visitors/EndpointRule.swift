@@ -154,7 +154,8 @@ public struct EndpointRule: SettingItem {
     /// What the rule does to a request, wherever it applies and whichever endpoint serves that.
     var effect: EndpointRule {
         var rule = self
-        (rule.match, rule.timeout, rule.affinityText) = ("", .zero, "")
+        (rule.match, rule.except, rule.addsUp) = ("", [], false)
+        (rule.timeout, rule.affinityText) = (.zero, "")
         return rule
     }
 

@@ -66,7 +66,7 @@ struct TenantImportOperations: OperationSource {
             answer.outcome = .removed
             return call.reply(answer, audit: nil)
         }
-        if let key = PreviousRelease.cannotRead(config.endpoints) { try parts.records.roster.requireOwnRelease(for: key) }
+        if let key = PreviousRelease.cannotRead(config) { try parts.records.roster.requireOwnRelease(for: key) }
         let result = try store.stored.check(config, in: store.intended)
         try owners.check(config, replacing: store.held(named: tenant.name), among: result.owners)
         if let refusal = parts.records.refusal { throw Refusal(.conflict, refusal.description) }

@@ -293,6 +293,9 @@ struct TenantOperations: OperationSource {
         if let found = owners.patternCheck(config).mistake(in: tenant.endpoints, after: former?.endpoints ?? [], of: tenant) {
             throw Refusal(field: "\(tenant.endpoints.key).\(found.index)", found.text)
         }
+        if tenant.routes != former?.routes, let key = PreviousRelease.cannotRead(tenant.routes) {
+            try records.roster.requireOwnRelease(for: key)
+        }
         if tenant.endpoints != former?.endpoints, let key = PreviousRelease.cannotRead(tenant.endpoints) {
             try records.roster.requireOwnRelease(for: key)
             for (index, rule) in tenant.endpoints.enumerated() {

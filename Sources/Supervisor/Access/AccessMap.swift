@@ -106,8 +106,8 @@ final class AccessMap {
             }
             return RuleDocument(rule.config, from: rule.source, tenant: rule.isOperators ? nil : tenant?.id)
         }
-        let excepted = rules.excepted(for: names, tenantRules: tenant.map(ownRules) ?? [])
-        return ((inForce(at: name).rules + rules.onlyPreferring(for: names)).map(document), excepted.map(document))
+        let excepted = ruleSet.excepted(for: names, tenantRules: tenant.map(ownRules) ?? [])
+        return ((inForce(at: name).rules + ruleSet.onlyPreferring(for: names)).map(document), excepted.map(document))
     }
 
     private func inForce(at name: String) -> (rules: [PlainRule], preferences: RulePreferences) {

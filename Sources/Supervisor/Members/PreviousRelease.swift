@@ -15,7 +15,12 @@ enum PreviousRelease {
     /// Its workers refuse a bundle of credentials with summaries or numbers of pairs.
     static func needsWholeBundles(workerVersion: String) -> Bool { ReleaseNumber(version: workerVersion) ?? .oldest < .own }
 
-    // MARK: Rules
+    // MARK: Rules and routes
+
+    /// A key of the routes that it can't read. It blocks such a tenant, or serves nobody.
+    static func cannotRead(_ routes: [HostRoute]) -> String? { routes.lazy.compactMap(\.plan.firstKey).first.map { "routes.\($0)" } }
+
+    static func cannotRead(_ tenant: TenantConfig) -> String? { cannotRead(tenant.endpoints) ?? cannotRead(tenant.routes) }
 
     /// A key of the rules that it can't read. It closes the endpoints of such a rule, blocks such a tenant, or doesn't start.
     static func cannotRead(_ rules: [EndpointRule]) -> String? { rules.addsUp ? RuleKey.rules : rules.compactMap(\.keyOnlyOfRules).first }
@@ -23,12 +28,18 @@ enum PreviousRelease {
     /// The same for a server's settings, with its tenants.
     static func cannotRead(_ config: ServerConfig) -> String? {
         if !config.rules.issuers.isEmpty { return TokenIssuer.key }
-        return cannotRead(config.rules.endpoints) ?? (config.upstream.tenants.contains(where: \.endpoints.addsUp) ? RuleKey.rules : nil)
+        if let key = cannotRead(config.proxy.routes) { return "proxy.\(key)" }
+        return cannotRead(config.rules.endpoints) ?? config.upstream.tenants.lazy.compactMap { cannotRead($0) }.first
     }
 
     /// The same for shared settings, which a node's own file may hide.
     static func cannotRead(_ values: SettingValues) -> String? {
-        values.texts[TokenIssuer.key] != nil ? TokenIssuer.key : cannotRead(values.rules + values.tenantRules.flatMap { $0.rules })
+        if values.texts[TokenIssuer.key] != nil { return TokenIssuer.key }
+        for (path, texts) in values.texts where path.hasSuffix(".routes") {
+            let routes = texts.filter { $0.utf8.contains(UInt8(ascii: "?")) }.compactMap { try? HostRoute(settingText: $0) }
+            if let key = cannotRead(routes) { return path.dropLast("routes".count) + key }
+        }
+        return cannotRead(values.rules + values.tenantRules.flatMap { $0.rules })
     }
 
     /// Its workers stay after an upgrade until their last connection ends. They close the endpoints of `rules`, as its nodes do.
@@ -41,10 +52,21 @@ enum PreviousRelease {
     }
 
     static func settings(of tenant: TenantConfig, forWorkerOf version: String) -> TenantConfig {
-        guard tenant.endpoints.addsUp, ReleaseNumber(version: version) == .previous else { return tenant }
+        guard ReleaseNumber(version: version) == .previous else { return tenant }
         var readable = tenant
-        readable.endpoints = tenant.endpoints.map(closing)
+        if tenant.endpoints.addsUp { readable.endpoints = tenant.endpoints.map(closing) }
+        readable.routes = routes(tenant.routes, forWorkerOf: version)
         return readable
+    }
+
+    /// They send every request of a route to its `endpoint_id`.
+    static func routes(_ routes: [HostRoute], forWorkerOf version: String) -> [HostRoute] {
+        guard ReleaseNumber(version: version) == .previous else { return routes }
+        return routes.map { route in
+            var plain = route
+            plain.plan = RoutePlan()
+            return plain
+        }
     }
 
     private static func closing(_ rule: EndpointRule) -> EndpointRule {

@@ -83,7 +83,7 @@ final class WorkerConfigurator {
     private func apply(_ process: WorkerProcess, routes: [HostRoute]?) {
         var fields = ControlFields()
         if let routes {
-            for page in Self.pages(of: routes.map(\.settingText)) {
+            for page in Self.pages(of: PreviousRelease.routes(routes, forWorkerOf: process.version).map(\.settingText)) {
                 process.link.send(.hostRoutes(page))
                 noteSent("routes", page.map { ("routes", $0) }, to: process)
             }

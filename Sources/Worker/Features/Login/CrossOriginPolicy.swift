@@ -14,7 +14,7 @@ final class CrossOriginPolicy {
     private let isForEveryOrigin: Bool
 
     static let fieldPrefix = Array("access-control-".utf8)
-    private static let vary = Array("Vary: Origin\r\n".utf8)
+    private static let vary = VaryNames("Origin")
     private static let beforeOrigin = Array("Access-Control-Expose-Headers: *\r\nAccess-Control-Allow-Origin: ".utf8)
     /// Of the method and the headers that a preflight asks for.
     private static let askedBytesMax = 8_192
@@ -52,24 +52,19 @@ final class CrossOriginPolicy {
         return OwnAnswer(status: 204, fields: lines)
     }
 
-    /// Replaces the service's `Access-Control-*`. `Vary` becomes one line, because nginx before 1.23 reads only the last.
+    /// Replaces the service's `Access-Control-*`.
     func edit(_ client: ProxyConnection, response head: borrowing Head, _ bytes: Span<UInt8>) {
         var dropped: [Int] = []
-        var varied: [UInt8] = []
-        for field in head.fields where field.known == .other {
-            let isVary = equalsIgnoringCase(bytes, field.name, "vary")
-            guard isVary || Self.isOwn(field, bytes), !client.responseEdits.droppedFields.contains(field.name.lowerBound) else { continue }
-            dropped.append(field.name.lowerBound)
-            guard isVary, !field.isConnectionNamed, !field.value.isEmpty else { continue }
-            varied += [UInt8](copying: bytes.extracting(field.value)) + Array(", ".utf8)
+        for field in head.fields where field.known == .other && Self.isOwn(field, bytes) {
+            if !client.responseEdits.droppedFields.contains(field.name.lowerBound) { dropped.append(field.name.lowerBound) }
         }
         if !dropped.isEmpty { client.responseEdits.droppedFields = (client.responseEdits.droppedFields + dropped).sorted() }
         var lines: [UInt8] = []
         lines.reserveCapacity(client.responseEdits.fields.count + 256)
         lines += client.responseEdits.fields
-        lines += varied.isEmpty ? Self.vary : Array("Vary: ".utf8) + varied + Array("Origin\r\n".utf8)
         client.withHeadBytes { allow(client.head, $0, in: &lines) }
-        client.responseEdits.fields = lines
+        client.responseEdits.fields = consume lines
+        Self.vary.add(to: &client.responseEdits, of: head, bytes)
     }
 
     private func allow(_ request: borrowing Head, _ bytes: Span<UInt8>, in lines: inout [UInt8]) {
