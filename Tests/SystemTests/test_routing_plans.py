@@ -287,6 +287,8 @@ def test_beside_the_previous_release(joined, monkeypatch, tmp_path):
     assert "proxy.routes.respond: node" in first.apply({"proxy.routes": [answering]}).stderr
     assert "upgrade it first" in json.dumps(api("PUT", "tenants/acme", tenant, status=409))
     cluster.config.write_text(json.dumps({"proxy.routes": [answering]}))
+    first.server.expected_errors.append("not reloaded")
+    other.server.expected_errors.append("not upgraded")
     assert "upgrade it first" in first.run("reload").stderr
     cluster.config.write_text("{}")
 
@@ -299,7 +301,8 @@ def test_beside_the_previous_release(joined, monkeypatch, tmp_path):
         kept.send(b"\r\n")
         assert kept.read_until(b"\r\n").startswith(b"HTTP/1.1 502")
     assert other.get(HOST).body == b"Closed"
-    assert "can't read proxy.routes.respond" in switch(previous).stderr
+    refusal = switch(previous).stderr
+    assert "can't read proxy.routes.respond;" in refusal and "also can't read routes.respond of the tenant acme" in refusal, refusal
     assert first.apply({"proxy.routes": [plain]}).returncode == 0
     assert "can't read routes.respond" in switch(previous).stderr
     api("PUT", "tenants/acme", {"public": True})

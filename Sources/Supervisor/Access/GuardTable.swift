@@ -159,7 +159,9 @@ final class GuardTable: NodeFeature {
         var config = lifecycle.setup.config
         config.upstream.tenants += tenants.stored.blocked
         var found: [RollbackObstacle] = []
-        if let key = PreviousRelease.cannotRead(config) ?? settings.flatMap({ PreviousRelease.cannotRead($0.bundle.values) }) {
+        var keys = PreviousRelease.unreadableKeys(config)
+        if let shared = settings.flatMap({ PreviousRelease.cannotRead($0.bundle.values) }), !keys.contains(shared) { keys.append(shared) }
+        for key in keys {
             let cure = key == RuleKey.rules ? "write the server's and the tenants' lists as endpoints" : "remove that key"
             found.append(RollbackObstacle(fault: "can't read \(key)", cure: cure))
         }

@@ -26,10 +26,17 @@ enum PreviousRelease {
     static func cannotRead(_ rules: [EndpointRule]) -> String? { rules.addsUp ? RuleKey.rules : rules.compactMap(\.keyOnlyOfRules).first }
 
     /// The same for a server's settings, with its tenants.
-    static func cannotRead(_ config: ServerConfig) -> String? {
-        if !config.rules.issuers.isEmpty { return TokenIssuer.key }
-        if let key = cannotRead(config.proxy.routes) { return "proxy.\(key)" }
-        return cannotRead(config.rules.endpoints) ?? config.upstream.tenants.lazy.compactMap { cannotRead($0) }.first
+    static func cannotRead(_ config: ServerConfig) -> String? { unreadableKeys(config).first }
+
+    /// One for each list that has any.
+    static func unreadableKeys(_ config: ServerConfig) -> [String] {
+        let tenants = config.upstream.tenants.lazy
+        let keys = [
+            config.rules.issuers.isEmpty ? nil : TokenIssuer.key, cannotRead(config.proxy.routes).map { "proxy.\($0)" },
+            cannotRead(config.rules.endpoints) ?? tenants.compactMap { cannotRead($0.endpoints) }.first,
+            tenants.compactMap { tenant in cannotRead(tenant.routes).map { "\($0) of the tenant \(tenant.id)" } }.first,
+        ]
+        return keys.compactMap(\.self)
     }
 
     /// The same for shared settings, which a node's own file may hide.

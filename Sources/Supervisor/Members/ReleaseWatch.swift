@@ -30,8 +30,14 @@ final class ReleaseWatch: NodeFeature {
     }
 
     func objection(toProgram report: JSONValue) -> String? {
-        guard TrialReport(json: report).release < .own, let obstacle = obstacles().first else { return nil }
-        let cure = "\(obstacle.cure) first, and keep this version installed until then (docs/upgrading.md)"
-        return "the other version \(obstacle.fault); \(cure)"
+        guard TrialReport(json: report).release < .own else { return nil }
+        return Self.text(of: obstacles()).map { "the other version \($0)" }
+    }
+
+    /// Names each of them with its cure. Nil without any.
+    static func text(of obstacles: [RollbackObstacle]) -> String? {
+        if obstacles.isEmpty { return nil }
+        let all = obstacles.map { "\($0.fault); \($0.cure) first" }.joined(separator: ". It also ")
+        return "\(all), and keep this version installed until then (docs/upgrading.md)"
     }
 }

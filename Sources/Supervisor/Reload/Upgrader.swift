@@ -62,7 +62,10 @@ final class Upgrader {
             let task = UpgradeTask(parts, supervisor: supervisor, worker: worker) { [unowned self] result in
                 switch result {
                 case .failure(let error):
-                    upgradeFailed(error.description, reply)
+                    // A program that fails its trial doesn't say its version, and the previous one can't explain a key that it lacks.
+                    let obstacles = ReleaseWatch.text(of: features.flatMap { $0.rollbackObstacles })
+                    let hint = obstacles.map { ". If this is a rollback: version \(BuildInfo.previousVersion) \($0)" }
+                    upgradeFailed(error.description + (hint ?? ""), reply)
                 case .success(let report) where TrialReport(json: report).release < .previous:
                     let version = report["version"]?.string ?? "?"
                     let rule = "a node can go back only to \(BuildInfo.previousVersion) (docs/upgrading.md)"
