@@ -85,7 +85,8 @@ def guard_api(bench: Bench, system: System) -> None:
         "proxy.issuers": [{"id": "id", "issuer": ISSUER, "jwks": {"endpoint": f"file://{keys}"}}],
         "rules": [{"match": "ada-*", "jwt": jwt, "max_visitor_rate": "1000000/m", "cors_origins": ["https://*.preview.example.com"]}],
     }
-    command = [bench.binaries / "piko", "server", "apply", "-", "--server.control-socket", STATE_FOLDERS[system].with_suffix(".sock")]
+    control_socket = STATE_FOLDERS[system].with_suffix(".sock")
+    command = [str(bench.binaries / "piko"), "server", "apply", "-", "--server.control-socket", str(control_socket)]
     subprocess.run(command, input=json.dumps(settings), text=True, check=True, capture_output=True)
 
 
