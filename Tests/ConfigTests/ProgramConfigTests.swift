@@ -350,6 +350,7 @@ func refusal<Value: Configuration>(
         for setting in ServerConfig.keys {
             let texts = config.flattened.filter { $0.0 == setting.path }.map(\.1)
             if setting.path == "acme.dns.hook" { continue }  // It excludes acme.dns.bind_addr.
+            if setting.path == "rules" { continue }  // It excludes endpoints.
             if setting.path == "admin.host" { continue }  // It excludes admin.tls.client_cas.
             if setting.help.hasPrefix("Has no effect") { continue }
             let isFilter = setting.path.hasSuffix("request_headers.block_list")

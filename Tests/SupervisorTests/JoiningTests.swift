@@ -14,7 +14,8 @@ import Testing
     private func values(_ yaml: String) throws -> SettingValues { try SettingValues(ConfigFile(name: "test", bytes: Array(yaml.utf8))) }
 
     @Test func everyKeySurvivesItsFile() throws {
-        let all = SettingValues(Dictionary(ServerConfig.keys.map { ($0.path, $0.defaultTexts) }) { $1 })
+        let keys = ServerConfig.keys.filter { $0.path != "rules" }  // It excludes endpoints.
+        let all = SettingValues(Dictionary(keys.map { ($0.path, $0.defaultTexts) }) { $1 })
         #expect(try SettingValues(ConfigFile(name: "test", bytes: all.yaml)) == all)
     }
 

@@ -46,9 +46,9 @@ final class Issuer {
     private static let knownMax = 2_048
     private static let knownBytesMax = 4_096
 
-    init(_ config: PikoServerSettings.TokenIssuer) {
-        name = Array(config.auth.issuer.utf8)
-        keys = PortAuthentication(.proxy, tenant: TokenPort(issuer: config.id).tenant, config.auth, subjectKey: [])
+    init(id: String, auth: AuthConfig) {
+        name = Array(auth.issuer.utf8)
+        keys = PortAuthentication(.proxy, tenant: TokenPort(issuer: id).tenant, auth, subjectKey: [])
     }
 
     /// The token in the request's `Authorization`. The parser refuses a second such field. `now`: seconds since 1970.

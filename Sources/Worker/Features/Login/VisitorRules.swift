@@ -47,7 +47,7 @@ final class VisitorRules {
 
     func prepare(_ config: RulesConfig) {
         next = config
-        nextIssuers = Dictionary(config.issuers.map { ($0.id, Issuer($0)) }) { first, _ in first }
+        nextIssuers = Dictionary(config.issuers.map { ($0.id, Issuer(id: $0.id, auth: $0.auth)) }) { first, _ in first }
     }
 
     /// Adds a key to an issuer, preferably to the one that waits for `apply`.
