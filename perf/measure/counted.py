@@ -97,7 +97,8 @@ def guard_api(bench: Bench, system: System) -> None:
 
 
 def apply(bench: Bench, system: System, settings: object) -> None:
-    command = [bench.binaries / "piko", "server", "apply", "-", "--server.control-socket", STATE_FOLDERS[system].with_suffix(".sock")]
+    control_socket = STATE_FOLDERS[system].with_suffix(".sock")
+    command = [str(bench.binaries / "piko"), "server", "apply", "-", "--server.control-socket", str(control_socket)]
     subprocess.run(command, input=json.dumps(settings), text=True, check=True, capture_output=True)
 
 
