@@ -4,6 +4,7 @@
 import csv
 import os
 import random
+import select
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
@@ -36,7 +37,7 @@ class Run:
         self.gateway, self.random = gateway, random.Random(seed)
         self.visits, self.invites, self.created, self.agents = [], {}, {}, {}
         # It keeps the agents, and is never replaced.
-        self.home = gateway.grow(3)[-1]
+        self.home = gateway.grow(3, "--grace-period", "15s")[-1]
         for name in "north", "south":
             self.add_tenant(name)
         for name in "ada", "bob":
@@ -53,9 +54,10 @@ class Run:
     def visit(self, address, node, user, endpoint, delay, length):
         time.sleep(delay)
         asked = time.time()
-        with wait_until(lambda: open_stream(node, self.invites[user], endpoint, address), DEADLINE, every=0.1):
+        with wait_until(lambda: open_stream(node, self.invites[user], endpoint, address), DEADLINE, every=0.1) as stream:
             admitted = time.time()
-            time.sleep(length)
+            # A node with a short grace period closes it at an upgrade.
+            select.select([stream], [], [], length)
         return Visit(address, user, endpoint, asked, admitted, time.time())
 
     def round(self, upgraded=None):
