@@ -237,6 +237,12 @@ final class Worker {
         if isLast { disconnector.endRevoked() }
     }
 
+    /// Without this, the visits of a worker that retires would lose their last seconds.
+    func reportLastVisits() {
+        connections.countProgress()
+        ports.proxy.visits.finish()
+    }
+
     private func publish() {
         authentications.visitors.history.expire(at: proxyContext.loop.now)
         telemetry.publishLoop()

@@ -53,6 +53,7 @@ enum WorkerMain {
             }
             let control = try ControlClient(loop, descriptor: OwnedDescriptor(controlDescriptor))
             loop.run()
+            if control.failure == nil { control.worker?.reportLastVisits() }
             // Sends the last answers.
             if control.failure == nil { loop.runTurn(until: loop.now) }
             control.worker?.telemetry.flush()

@@ -150,6 +150,13 @@ final class VisitReporter {
     /// Call it every five seconds, after `keepOpen` for all connections.
     func finishRound() { reportUses(keepsEntries: true) }
 
+    /// Sends everything at once, because the worker ends.
+    func finish() {
+        reportUses(keepsEntries: false)
+        sendTimer.cancel()
+        if !unsent.isEmpty { supervisor.send(FeatureRequest.visits(exchange(&unsent, with: []))) }
+    }
+
     /// Forgets the visits that nobody has used since their last report.
     private func reportUses(keepsEntries: Bool) {
         latest = nil
