@@ -54,6 +54,8 @@ import Testing
         ("redirect: /new", "leads back to this route"), ("redirect: 'https://A.test/'", "leads back to this route"),
         ("rewrite: /_piko", "belongs to Piko"), ("rewrite: /_piko/v1", "belongs to Piko"), ("rewrite: /a/../b", "empty segment"),
         ("rewrite: b", "must start with a slash"), ("rewrite: /, strip_path: true", "exclude each other"),
+        ("respond: 404", "is a status"), ("unavailable: /var/www/503.html", "is a file's name"), ("rewrite: /$2", "has a variable"),
+        ("redirect: 'https://b.test/$1'", "has a variable"), ("redirect: 'https://b.test/$request_uri'", "has a variable"),
         ("unavailable: " + String(repeating: "x", count: 8_193), "longer than 8192"),
     ])
     func aMistakeNamesItsLine(keys: String, message: String) {

@@ -7,6 +7,7 @@ import ssl
 import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -147,6 +148,30 @@ def test_a_lone_agent_without_its_service_hands_over(gateway, peers, fault):
     gateway.expect(HOST, 503)
     assert [node.get(HOST).body for node in gateway.nodes] == [b"Back soon"] * 3
     assert gateway.first.get(name).body != b"Back soon"
+
+
+def test_a_silent_agent_is_skipped_only_where_a_standby_can_serve(gateway):
+    main = gateway.site("ada-paused", 0)
+    gateway.site("ada-paused-west", 1)
+    route = {"endpoint_id": "ada-paused"}
+    gateway.apply({**route, "host": HOST, "fallback": ["ada-paused-west"]}, {**route, "host": GRPC_HOST, "fallback": ["ada-absent"]})
+    gateway.expect(HOST, "ada-paused")
+    main.agent.send_signal(signal.SIGSTOP)
+    with ThreadPoolExecutor(64) as pool:
+        try:
+            for node in gateway.nodes:
+                tries = []
+
+                def has_moved(node=node, tries=tries):
+                    tries.append(pool.submit(get, node, "paused"))
+                    return any(one.done() and one.result() == "ada-paused-west" for one in tries)
+
+                wait_until(has_moved, DEADLINE, "a request at the standby", 0.4, 0.4)
+            waiting = [pool.submit(node.get, host) for node in gateway.nodes for host in (GRPC_HOST, "ada-paused")]
+            assert get(gateway.first, "later") == "ada-paused-west"
+        finally:
+            main.agent.send_signal(signal.SIGCONT)
+        assert [site_of(one.result()) for one in waiting] == ["ada-paused"] * 6
 
 
 @pytest.mark.soak

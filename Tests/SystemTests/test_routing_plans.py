@@ -165,7 +165,7 @@ def test_answers_need_no_agent_and_pass_the_endpoints_guards(gateway):
     site = gateway.site("ada-answer", 0)
     routes = [
         route("ada-answer", respond="<p>Café\nclosed</p>\n", status=503, split={"ada-answer-next": 100}),
-        route("ada-answer", path="/a.json", respond='{"a": 1}'),
+        route("ada-answer", path="/a.json", respond='\n{"a": 1}'),
         route("ada-answer", path="/robots.txt", respond="User-agent: *", strip_path=True),
         route("ada-answer", path="/old", redirect="/"),
         route("ada-answer", path="/fixed", redirect="https://example.net/a?b#c", status=308),
@@ -180,7 +180,7 @@ def test_answers_need_no_agent_and_pass_the_endpoints_guards(gateway):
         return answer.status, answer.get("content-type"), answer.get("cache-control"), answer.body.decode()
 
     assert page("/cart", method="POST", body=b"x" * 1_000) == (503, "text/html; charset=utf-8", "no-store", "<p>Café\nclosed</p>\n")
-    assert page("/a.json") == (200, "application/json", None, '{"a": 1}')
+    assert page("/a.json") == (200, "application/json", None, '\n{"a": 1}')
     assert page("/robots.txt", headers=[("Accept", "text/html")]) == (200, "text/plain; charset=utf-8", None, "User-agent: *")
     assert page("/inside") == (200, "text/plain; charset=utf-8", "private", "secret")
     assert visit(gateway, node, STRANGER, "/inside").status == 403

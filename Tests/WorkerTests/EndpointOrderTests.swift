@@ -29,6 +29,18 @@ import Testing
         #expect(all(EndpointOrder(lot: 10, shares: shares), leftOut: [4], resting: [3, 0]) == [1, 3, 0])
     }
 
+    @Test func theReserveGetsOneMoreTryAtTheEnd() {
+        var order = EndpointOrder(lot: 99, shares: shares)
+        var places: [Int] = []
+        var hadNext: [Bool] = []
+        while let next = order.next(fallback: [4], isLeftOut: { _ in false }, isResting: { _ in false }) {
+            places.append(next)
+            hadNext.append(order.hasNext(fallback: [4]) { _ in false })
+            order.keepInReserve(next)
+        }
+        #expect(places == [0, 4, 0] && hadNext == [true, false, false])
+    }
+
     @Test func nobodyStandsInForTheEndpointOfAHeader() {
         #expect(all(EndpointOrder(pinnedTo: 2), resting: [2]) == [2])
         #expect(all(EndpointOrder(pinnedTo: 2), leftOut: [2]).isEmpty)

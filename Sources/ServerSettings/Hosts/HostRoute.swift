@@ -40,6 +40,10 @@ public struct HostRoute: SettingItem {
         host = Self.normalised(host) ?? host
         path = Self.withoutFinalSlash(path)
         if let problem { throw SettingError("is not a valid route: \(problem)") }
+        // Escaping can at most triple a text.
+        if text.utf8.count * 3 > Self.textBytesMax, settingText.utf8.count > Self.textBytesMax {
+            throw SettingError("takes more than \(Self.textBytesMax) bytes to store; shorten its pages")
+        }
         if plan.rewrite.isEmpty { return }
         stripsPath = plan.rewrite == "/"
         plan.rewrite = Self.withoutFinalSlash(plan.rewrite)
@@ -64,8 +68,7 @@ public struct HostRoute: SettingItem {
     package var problem: String? {
         if plan.isEmpty { return nil }
         if stripsPath, !plan.rewrite.isEmpty { return "strip_path and rewrite exclude each other; remove one" }
-        if let problem = plan.problem(beside: endpointID) { return problem }
-        return settingText.utf8.count > Self.textBytesMax ? "takes more than \(Self.textBytesMax) bytes to store; shorten its pages" : nil
+        return plan.problem(beside: endpointID)
     }
 
     package var node: YAMLNode {

@@ -105,11 +105,20 @@ public struct RoutePlan: Equatable, Sendable {
     }
 
     @Sendable private static func checkPage(_ page: String) -> String? {
-        page.utf8.count > pageBytesMax ? "is longer than \(pageBytesMax) bytes; shorten the page, or let an agent serve it" : nil
+        if page.utf8.count > pageBytesMax { return "is longer than \(pageBytesMax) bytes; shorten the page, or let an agent serve it" }
+        if (100...599).contains(Int(page) ?? 0) { return "is a status, not a page; write the page here, and a respond's status in status" }
+        let isFile = !page.contains(where: \.isWhitespace) && (page.hasSuffix(".html") || page.hasPrefix("/") && page.contains("."))
+        return isFile ? "is a file's name; write the page itself" : nil
+    }
+
+    /// Other gateways put the groups of a regular expression there.
+    private static func checkGroups(_ target: String) -> String? {
+        let hasGroup = zip(target.utf8, target.utf8.dropFirst()).contains { $0 == UInt8(ascii: "$") && ASCII.isDigit($1) }
+        return hasGroup || target.hasSuffix("$request_uri") ? "has a variable; leave it out, because Piko appends the rest of the path" : nil
     }
 
     @Sendable private static func checkRewrite(_ path: String) -> String? {
-        if let problem = HostRoute.checkPath(path) { return problem }
+        if let problem = HostRoute.checkPath(path) ?? checkGroups(path) { return problem }
         return (path + "/").hasPrefix("/_piko/") ? "is below /_piko, which belongs to Piko; choose another path" : nil
     }
 
@@ -118,7 +127,7 @@ public struct RoutePlan: Equatable, Sendable {
         guard target.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F && $0 != UInt8(ascii: "\\") }) else {
             return "contains a space, a backslash or a character that is not ASCII; write it percent-encoded"
         }
-        return RedirectTarget(target) == nil ? "is not a URL or a path; write https://example.com or /new" : nil
+        return RedirectTarget(target) == nil ? "is not a URL or a path; write https://example.com or /new" : checkGroups(target)
     }
 
     /// What is wrong with the keys taken together. `main`: the route's `endpoint_id`.
@@ -129,6 +138,7 @@ public struct RoutePlan: Equatable, Sendable {
         if !respond.isEmpty, status != 200, status < 400 { return "status of respond must be 200, or 400 to 599" }
         if headerName.isEmpty != headerValues.isEmpty { return "by_header needs both name and values" }
         if headerValues.count > Self.headerValuesMax { return "by_header has more than \(Self.headerValuesMax) values; remove some" }
+        let shares = shares
         let others = endpoints.filter { $0 != main }
         if others.count > Self.standInsMax { return "names more than \(Self.standInsMax) other endpoints; remove some" }
         let total = shares.reduce(0) { $0 + $1.percent }
@@ -162,11 +172,19 @@ public struct RoutePlan: Equatable, Sendable {
     }
 
     var query: String {
-        chosenSettings.flatMap { setting in setting.texts(self).map { "\(setting.path)=\(PercentText.encode($0, keeping: "/:"))" } }
-            .joined(separator: "&")
+        if isEmpty { return "" }
+        let pairs = zip(Self.settings, Self.defaults).flatMap { setting, unset -> [String] in
+            let texts = setting.texts(self)
+            return texts == unset ? [] : texts.map { "\(setting.path)=\(PercentText.encode($0, keeping: "/:"))" }
+        }
+        return pairs.joined(separator: "&")
     }
 
-    private var chosenSettings: [Setting<RoutePlan>] { isEmpty ? [] : Self.settings.filter { $0.texts(self) != $0.texts(RoutePlan()) } }
+    private static let defaults = settings.map { $0.texts(RoutePlan()) }
+
+    private var chosenSettings: [Setting<RoutePlan>] {
+        isEmpty ? [] : zip(Self.settings, Self.defaults).filter { $0.texts(self) != $1 }.map(\.0)
+    }
 
     /// Turns the maps in a route of a file into lists of lines.
     static func prepared(_ node: YAMLNode, below prefix: String = "") throws(YAMLError) -> YAMLNode {

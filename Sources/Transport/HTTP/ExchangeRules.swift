@@ -87,7 +87,9 @@ public struct OwnAnswer: Sendable {
         guard connection.state == .routing || connection.state == .exchanging else { return }
         connection.summary.cause = cause
         connection.summary.isPlanned = isPlanned
-        connection.responseEdits.fields += fields
+        // Sharing the array saves an allocation.
+        let earlier = connection.responseEdits.fields
+        connection.responseEdits.fields = earlier.isEmpty ? fields : earlier + fields
         connection.respond(status: status, contentType: "", body: body.span)
     }
 }

@@ -11,6 +11,9 @@ struct EndpointOrder {
     private let isPinned: Bool
     /// One bit for each place.
     private var tried: UInt32 = 0
+    /// The first endpoint that has spared its last resorts for the sake of a later one. It gets another try when none is left.
+    private var reserve: Int?
+    private var hasUsedReserve = false
 
     init(pinnedTo place: Int) {
         first = place
@@ -38,8 +41,20 @@ struct EndpointOrder {
             if !isResting(place) { return take(place) }
             resting = resting ?? place
         }
-        return resting.map { take($0) }
+        if let resting { return take(resting) }
+        guard !hasUsedReserve, let reserve, !isLeftOut(reserve) else { return nil }
+        hasUsedReserve = true
+        return reserve
     }
+
+    /// Whether an endpoint is left that has had no try.
+    func hasNext(fallback: [Int], isLeftOut: (Int) -> Bool) -> Bool {
+        var rest = self
+        rest.reserve = nil
+        return rest.next(fallback: fallback, isLeftOut: isLeftOut, isResting: { _ in false }) != nil
+    }
+
+    mutating func keepInReserve(_ place: Int) { reserve = reserve ?? place }
 
     private mutating func take(_ place: Int) -> Int {
         tried |= 1 << place

@@ -115,7 +115,7 @@ struct EndpointResolver {
             let route = port.hosts.targets[index]
             target = Self.exactIngress(below: route, head, bytes, port) ?? route
             matchedBytes = pathBytes
-            if route.stripsPath, target.plan?.answer == nil { strippedBytes = pathBytes }
+            if route.stripsPath, target.plan?.prepared.answer == nil { strippedBytes = pathBytes }
         case .otherHost:
             guard port.claimTable.hasHosts,
                 let name = port.claimTable.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self))
@@ -133,7 +133,7 @@ struct EndpointResolver {
             tcp = try TCPUpgrade(head, bytes)
         }
         (endpoint, isRenamed, routed) = (found, true, RoutedRequest(strippedBytes: strippedBytes))
-        if let plan = target.plan { try follow(plan, matchedBytes: matchedBytes, head, bytes) }
+        if let plan = target.plan?.prepared { try follow(plan, matchedBytes: matchedBytes, head, bytes) }
         return true
     }
 

@@ -1,6 +1,5 @@
 // The routes of the operator and of all tenants, as a worker looks them up.
 
-import PikoBase
 import PikoConfig
 import PikoMemory
 import PikoServerSettings
@@ -9,6 +8,15 @@ import PikoWire
 
 /// Host and path in; endpoint out.
 final class HostTable {
+    /// Prepares a plan at its first use, so that a change of many routes stalls nobody.
+    final class PlanSlot {
+        let route: OwnedRoute
+        private(set) lazy var prepared: PreparedPlan = PreparedPlan(route)
+        private(set) lazy var standIns: [String] = route.standIns
+
+        init(_ route: OwnedRoute) { self.route = route }
+    }
+
     /// Where a route leads.
     struct Target {
         /// The whole name, "TENANT/ENDPOINT" for a tenant's endpoint.
@@ -17,9 +25,9 @@ final class HostTable {
         /// Empty if the endpoint has no tenant.
         let tenant: String
         let stripsPath: Bool
-        let plan: PreparedPlan?
+        let plan: PlanSlot?
 
-        init(endpoint: String, stripsPath: Bool = false, plan: PreparedPlan? = nil) {
+        init(endpoint: String, stripsPath: Bool = false, plan: PlanSlot? = nil) {
             self.plan = plan
             self.endpoint = endpoint
             self.stripsPath = stripsPath
@@ -41,27 +49,13 @@ final class HostTable {
     private var nextServer: OwnHosts?
     private var publicURL = ""
     /// The plan of each route of `routes`. Other owners' changes keep them, with what they have learned.
-    private var plans: [String: [PreparedPlan?]] = [:]
-    private var duties: [ExactName: RouteDuties] = [:]
-    /// Changes with the routes, which outdates the duties that endpoints have cached.
-    private var version = 0
-
-    /// Costs almost nothing without such routes.
-    @inline(__always)
-    func duties(of endpoint: Endpoint) -> RouteDuties { duties.isEmpty ? [] : cachedDuties(of: endpoint) }
-
-    @inline(never)
-    private func cachedDuties(of endpoint: Endpoint) -> RouteDuties {
-        if endpoint.duties.version != version { endpoint.duties = (version, duties[endpoint.name] ?? []) }
-        return endpoint.duties.value
-    }
+    private var plans: [String: [PlanSlot?]] = [:]
 
     /// The routes in which the endpoint is a stand-in.
     func routes(withStandIn endpoint: Endpoint) -> [OwnedRoute] {
-        if duties(of: endpoint).isEmpty { return [] }
         let owners = Set(["", String(decoding: endpoint.tenant, as: UTF8.self)]).sorted()
-        let all = owners.flatMap { owner in (routes[owner] ?? []).map { OwnedRoute($0, tenant: owner) } }
-        return all.filter { $0.standIns.contains(endpoint.name) }
+        let planned = owners.flatMap { plans[$0] ?? [] }.compactMap(\.self)
+        return planned.filter { $0.standIns.contains(endpoint.name) }.map(\.route)
     }
 
     /// The operator's and the tenant's routes that lead to the endpoint.
@@ -100,17 +94,15 @@ final class HostTable {
         let covered = Dictionary(grouping: serverNames, by: Wildcard.oneLabel(covering:))
         for (owner, own) in exchange(&next, with: [:]) {
             routes[owner] = own.isEmpty ? nil : own
-            plans[owner] = own.isEmpty ? nil : own.map { $0.plan.isEmpty ? nil : PreparedPlan(OwnedRoute($0, tenant: owner)) }
+            plans[owner] = own.isEmpty ? nil : own.map { $0.plan.isEmpty ? nil : PlanSlot(OwnedRoute($0, tenant: owner)) }
         }
-        (tree, targets, duties) = (RouteTree(), [], [:])
-        version += 1
+        (tree, targets) = (RouteTree(), [])
         for (owner, own) in routes {
             for (route, plan) in zip(own, plans[owner] ?? []) {
                 tree.add(host: route.host, path: route.path, route: targets.count)
                 if !owner.isEmpty { for name in covered[route.host] ?? [] { tree.exemptFromWildcards(name) } }
                 let name = owner.isEmpty ? route.endpointID : "\(owner)/\(route.endpointID)"
                 targets.append(Target(endpoint: name, stripsPath: route.stripsPath, plan: plan))
-                for (endpoint, added) in plan?.duties ?? [] { duties[ExactName(endpoint), default: []].formUnion(added) }
             }
         }
     }

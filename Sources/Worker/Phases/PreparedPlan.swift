@@ -68,7 +68,7 @@ final class PreparedPlan {
 
     private static func page(_ text: String, status: Int) -> OwnAnswer {
         let type =
-            switch text.utf8.first {
+            switch text.utf8.first(where: { $0 > 0x20 }) {
             case UInt8(ascii: "<"): "text/html; charset=utf-8"
             case UInt8(ascii: "{"): "application/json"
             default: "text/plain; charset=utf-8"
@@ -77,14 +77,6 @@ final class PreparedPlan {
         var page = OwnAnswer(status: status, fields: Array("Content-Type: \(type)\r\n\(caching)".utf8), body: Array(text.utf8))
         page.isPlanned = true
         return page
-    }
-
-    /// What the route asks of each of its endpoints.
-    var duties: [(endpoint: String, duties: RouteDuties)] {
-        if answer != nil || members.count == 1 && unavailable == nil { return [] }
-        var followed = Set(shares.map(\.place) + fallback.dropLast())
-        if !fallback.isEmpty { followed.insert(EndpointOrder.main) }
-        return members.indices.map { (members[$0].name, followed.contains($0) ? [.reportsUnreached, .hasSuccessor] : .reportsUnreached) }
     }
 
     /// The endpoint that the first line of the route's header names.
@@ -125,14 +117,4 @@ final class PreparedPlan {
     func isResting(_ place: Int, at now: Instant) -> Bool { now < members[place].restsUntil }
 
     func rest(_ place: Int, from now: Instant) { members[place].restsUntil = now + Self.restTime }
-}
-
-/// What routes ask of an endpoint. It holds for all its HTTP requests, because a sibling or node doesn't know a request's route.
-struct RouteDuties: OptionSet {
-    let rawValue: UInt8
-
-    /// Even its only agent says that it can't reach its service, so that the route can still decide.
-    static let reportsUnreached = RouteDuties(rawValue: 1)
-    /// Another endpoint is better than a last resort.
-    static let hasSuccessor = RouteDuties(rawValue: 2)
 }

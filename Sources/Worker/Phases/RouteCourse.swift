@@ -19,6 +19,8 @@ final class RouteCourse {
     private(set) var newLot: Int?
     /// Whether the route has given its own redirect or page.
     private(set) var hasAnswered = false
+    /// What follows if the endpoint that has the request can't serve it.
+    private(set) var sequel = RouteSequel.none
     /// How much of the request's path the route covers.
     private let matchedBytes: Int
     private var order = EndpointOrder(pinnedTo: EndpointOrder.main)
@@ -72,6 +74,8 @@ final class RouteCourse {
         let next = order.next(fallback: plan.fallback, isLeftOut: { plan.isLeftOut($0, port) }, isResting: { plan.isResting($0, at: now) })
         guard let next else { return false }
         go(to: next, port)
+        let hasNext = order.hasNext(fallback: plan.fallback) { plan.isLeftOut($0, port) }
+        sequel = hasNext ? .endpoint : .answer
         return true
     }
 
@@ -85,7 +89,9 @@ final class RouteCourse {
 
     /// The router has refused the request. Later ones avoid the endpoint for a moment, unless a visitor could have caused that.
     func failed(for cause: FailureCause?, _ refusal: RouteRefusal, at now: Instant) {
-        if refusal != .timedOut, cause != .serviceDisconnected, cause != .noGRPC { plan.rest(place, from: now) }
+        guard refusal != .timedOut, cause != .serviceDisconnected, cause != .noGRPC else { return }
+        plan.rest(place, from: now)
+        if refusal == .unreached, sequel == .endpoint { order.keepInReserve(place) }
     }
 
     /// What the route adds to a response.

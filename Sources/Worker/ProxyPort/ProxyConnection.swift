@@ -168,7 +168,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             needsStreamListener: isTCP && request.needsStreamListener(port),
             refusesOtherKinds: !isTCP && (request.refusesOtherKinds(port) || request.target.course?.standIn != nil),
             isRepeatable: head.method.isIdempotent, isRetry: summary.attempts > 0, hasBody: hasBodyToSend, isMovable: isMovable,
-            isSticky: mode != .off && !isTCP, affinity: mode == .off ? .none : AffinityCookie.affinity(of: self, by: mode))
+            isSticky: mode != .off && !isTCP, affinity: mode == .off ? .none : AffinityCookie.affinity(of: self, by: mode),
+            sequel: RouteSequel(of: self))
     }
 
     private var affinityMode: AffinityChoice { request.affinity ?? port.config.visitors.affinity }
@@ -205,7 +206,10 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     /// Tells a sibling or node what this worker has decided.
     private var targetFields: [UInt8] {
-        guard let upgrade = request.target.tcp else { return request.target.nameField + RoutePrefix.line(of: self) }
+        guard let upgrade = request.target.tcp else {
+            let (fields, sequel) = (request.target.nameField + RoutePrefix.line(of: self), RouteSequel(of: self))
+            return sequel == .none ? fields : fields + sequel.field
+        }
         return request.target.nameField + upgrade.earlyDataField(self) + (ZeroCopy.isPermitted(by: self) ? ZeroCopy.permissionField : [])
     }
 

@@ -139,7 +139,7 @@ struct CarrierChoice {
     private func mayDecline(_ agent: AgentPlace?) -> Bool {
         // Asking costs a round trip to the agent. Outside a cluster, a sibling knows the same agents as this worker.
         let senderMayKnowOthers = origin.hop != .none || origin.isRelayed && !port.nodes.isEmpty
-        let isOfRoute = !needs.isTCP && port.hosts.duties(of: endpoint).contains(.reportsUnreached)
+        let isOfRoute = needs.sequel != .none
         guard isOfRoute || port.agents.agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty || senderMayKnowOthers else {
             return false
         }

@@ -70,8 +70,6 @@ final class Endpoint {
     var clientLine: [UInt8] = []
     /// Whether its latest data connection has offered `Direct.visitor`.
     var dataNamesVisitors = false
-    /// Cached by `HostTable`.
-    var duties: (version: Int, value: RouteDuties) = (0, [])
     /// Cached by `UserDirectory`.
     var user: (version: Int, quotas: OwnerQuotas?, mark: OwnerTag?) = (0, nil, nil)
     private var turn = 0

@@ -155,13 +155,16 @@ final class Router {
         facts.isUnplaced = needs.isMovable && origin.moves == 0 && !hasServed
         facts.becomesStream = needs.becomesStream
         facts.areSilent = facts.isInCluster && port.agents.areAll(.silent, endpoint)
-        if !needs.isTCP, port.hosts.duties(of: endpoint).contains(.hasSuccessor) { dropLastResorts(from: &facts, endpoint) }
+        if needs.sequel == .endpoint { dropLastResorts(from: &facts, endpoint) }
         return facts
     }
 
     /// Silent agents, and busy data connections without a session, would keep the request from a route's next endpoint.
     private func dropLastResorts(from facts: inout RouteFacts, _ endpoint: Endpoint) {
-        if port.agents.areAll(.silent, endpoint) { facts.areUnhealthy = true }
+        if port.agents.areAll(.silent, endpoint) {
+            facts.areUnhealthy = true
+            route.unreachedStatus = 504
+        }
         if facts.tunnels == 0, !facts.hasIdleData { facts.dataConnections = 0 }
     }
 

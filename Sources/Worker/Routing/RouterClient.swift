@@ -26,6 +26,7 @@ struct RouteNeeds {
     /// Whether it is an HTTP request for an endpoint with affinity. The client may belong to no agent yet.
     var isSticky = false
     var affinity = Affinity.none
+    var sequel = RouteSequel.none
 }
 
 /// A connection whose requests a `Router` places.
