@@ -24,7 +24,7 @@ HOST = "shop.example.org"
 GRPC_HOST = "calls.example.org"
 
 
-class Load:
+class Visitors:
     """Visitors of each kind at each node. A result is a site's name, a status or an error, with the request's number."""
 
     def __init__(self, nodes, kinds):
@@ -109,7 +109,7 @@ def test_killed_agents_cost_no_request_that_reached_no_service(gateway, tool):
         {"host": GRPC_HOST, "endpoint_id": "ada-east-calls", "fallback": ["ada-west-calls"]},
     )
     gateway.expect(HOST, "ada-east")
-    with Load(gateway.nodes, [get, post, websocket, grpc]) as load:
+    with Visitors(gateway.nodes, [get, post, websocket, grpc]) as load:
         load.wait_for("ada-east", "grpc 0")
         assert set(load.tally()) == {"ada-east", "grpc 0"}
         for agent in east_calls, *(site.agent for site in east):
@@ -204,7 +204,7 @@ def test_a_drain_and_an_upgrade_send_nothing_to_the_standby(tmp_path, service):
         gateway.apply({"host": HOST, "endpoint_id": "ada-east", "fallback": ["ada-west"]})
         gateway.expect(HOST, "ada-east")
         before = len(standby.recorder.requests)
-        with Load(gateway.nodes, [get, post]) as load:
+        with Visitors(gateway.nodes, [get, post]) as load:
             for node in gateway.nodes:
                 succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
                 load.wait_for("ada-east")

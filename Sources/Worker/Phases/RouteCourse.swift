@@ -96,8 +96,6 @@ final class RouteCourse {
 
     /// What the route adds to a response.
     func editResponse(_ head: borrowing Head, _ bytes: Span<UInt8>, status: Int, for client: ProxyConnection) {
-        // A page behind a guard is as private as a service's.
-        if hasAnswered { CacheGuard.check(head, bytes, for: client) }
         if let newLot, client.summary.firstByte != nil {
             client.responseEdits.fields += AffinityCookie.field(for: client, lot: newLot)
             AffinityCookie.keepPrivate(head, bytes, for: client, isSetHere: true)

@@ -129,7 +129,8 @@ final class Visit {
     static func editResponse(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) {
         // Our own answers have no first byte.
         let isOwn = client.summary.firstByte == nil
-        if !isOwn { CacheGuard.check(head, bytes, for: client) }
+        // A route's page behind a guard is as private as a service's.
+        if !isOwn || client.request.target.course?.hasAnswered == true { CacheGuard.check(head, bytes, for: client) }
         editFields(client, head, bytes)
         if isOwn { return editOwnAnswer(client, head, bytes) }
         guard let crossOrigin = client.request.visit?.policy.crossOrigin, client.request.origin.needsAdmission else { return }
