@@ -81,11 +81,12 @@ public final class Loop {
     public let backend: BackendChoice
     /// Set if io_uring was asked for, and epoll runs because the build has no liburing.
     public let backendWarning: String?
-    /// The time, read once a turn.
     #if !DEBUG
         @safe @exclusivity(unchecked)
     #endif
-    public private(set) var now: Instant
+    private var turnTime: Instant
+    /// The time, read once a turn. Other modules would check each access to a stored property, whatever its attribute says.
+    public var now: Instant { @inline(never) get { turnTime } }
 
     /// How far `advanceTime` has moved `now` ahead of the system clock.
     package private(set) var skippedNanoseconds: UInt64 = 0
@@ -144,7 +145,7 @@ public final class Loop {
         self.backend = hasRing ? .ioUring : .epoll
         backendDescription = reason
         backendWarning = backend == .ioUring && !hasRing ? "using \(reason)" : nil
-        now = Instant(nanoseconds: cio_clock_monotonic())
+        turnTime = Instant(nanoseconds: cio_clock_monotonic())
         unsafe events = .allocate(capacity: Loop.eventsMax)
     }
 
@@ -172,7 +173,7 @@ public final class Loop {
         let systemDeadline = deadline == .never ? deadline.nanoseconds : max(deadline.nanoseconds, skipped) - skipped
         let count = unsafe cio_loop_turn(core, systemDeadline, events, UInt32(Loop.eventsMax))
         precondition(count >= 0, "cio_loop_turn failed")
-        now = Instant(nanoseconds: unsafe cio_loop_now(core) &+ skipped)
+        turnTime = Instant(nanoseconds: unsafe cio_loop_now(core) &+ skipped)
         for index in 0..<Int(count) { unsafe dispatch(events + index) }
         countBytes(eventCount: Int(count))
         if alarm != nil { checkAlarm() }
@@ -185,7 +186,7 @@ public final class Loop {
     package func advanceTime(by duration: Duration) {
         precondition(!isInTurn, "time can only be advanced between turns")
         skippedNanoseconds += duration.clampedNanoseconds
-        now = now + duration
+        turnTime = now + duration
     }
 
     /// Queues a task for the end of this turn. Queued while the tasks of a turn run, it runs at the end of the next turn,
