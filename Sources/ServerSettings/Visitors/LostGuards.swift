@@ -50,6 +50,9 @@ public enum LostGuards {
                 Set($0.except).isSubset(of: rule.except) && $0.match.contains("/") == rule.match.contains("/")
             }
             if rule.waivesToken, !formers.contains(where: \.waivesToken) { return true }
+            // The origins of an endpoint's first guard take nothing from an earlier one.
+            let pattern = EndpointPattern(rule.match)
+            if rule.isGuard, !old.contains(where: { $0.isGuard && EndpointPattern($0.match).mayOverlap(pattern) }) { return false }
             return !Set(rule.corsOrigins).isSubset(of: formers.flatMap(\.corsOrigins))
         }
         return opening.map(\.match)

@@ -123,6 +123,8 @@ final class OwnerService: UserStore, RevocationStore {
 
     var revocations: SortedList<Revocation> { table.revocationList }
 
+    func hasFleet(named name: String) -> Bool { table.index.mayHaveFleet(name) }
+
     func isFinal(_ entry: Revocation) -> Bool { table.index.revoked.contains(entry) }
 
     func isRevoked(subject: String, ofTenant tenant: String) -> Bool {
