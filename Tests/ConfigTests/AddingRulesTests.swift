@@ -28,9 +28,24 @@ import Testing
         #expect(set.rules(for: names, tenantRules: [], hasDomain: true).map(\.config.match).joined(separator: " ") == applied)
     }
 
+    @Test(arguments: [
+        ("*", "db", true, false), ("*", "db", false, true), ("*", "*/db", true, true), ("*", "acme/db", true, true),
+        ("acme/*", "db", true, true), ("*/*", "db", true, true),
+    ])
+    func withADomainOnlyANamedTenantIsSpared(_ match: String, _ exception: String, _ hasDomain: Bool, _ isSpared: Bool) throws {
+        let set = try ruleSet("{match: '\(match)', except: ['\(exception)'], token: required}")
+        #expect(set.rules(for: ["acme/db"], tenantRules: [], hasDomain: hasDomain).isEmpty == isSpared)
+        #expect(set.excepted(for: ["acme/db"], tenantRules: [], hasDomain: hasDomain).isEmpty != isSpared)
+    }
+
+    @Test func aTenantsOwnExceptionNeedsNoTenant() throws {
+        let own = try config("{match: '*', except: [db], token: required}").rules.endpoints.map { PlainRule($0, isOperators: false) }
+        #expect(RuleSet<PlainRule>().rules(for: ["acme/db"], tenantRules: own, hasDomain: true).isEmpty)
+    }
+
     @Test func theNarrowestRuleDecidesAndThenTheEarlier() throws {
         let set = try ruleSet("{match: '*', timeout: 1s, affinity: cookie}, {match: '*b', timeout: 2s}, {match: 'a*', timeout: 3s}")
-        let preferences = set.preferences(for: ["ab"], among: set.rules(for: ["ab"], tenantRules: [], hasDomain: false))
+        let preferences = set.preferences(for: ["ab"], among: set.rules(for: ["ab"], tenantRules: [], hasDomain: false), hasDomain: false)
         #expect(preferences.timeout == .seconds(2) && preferences.affinity == .cookie)
     }
 

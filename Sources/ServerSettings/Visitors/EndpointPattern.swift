@@ -48,9 +48,9 @@ public struct EndpointPattern: Sendable {
         return name.matches(whole.own)
     }
 
-    /// Like `matches`, but the tenant's name must have the exact case. Otherwise "Acme" would get the exception of "acme".
-    func excepts(_ whole: String) -> Bool {
-        matches(whole) && aim(atTenant: OwnerName.tenantName(ofEndpoint: whole) ?? "", hasDomain: false) == .owner
+    /// Like `matches`, but it must be meant for the endpoint's owner. Otherwise "Acme" would get the exception of "acme".
+    func excepts(_ whole: String, hasDomain: Bool) -> Bool {
+        matches(whole) && aim(atTenant: OwnerName.tenantName(ofEndpoint: whole) ?? "", hasDomain: hasDomain) == .owner
     }
 
     public func mayOverlap(_ other: EndpointPattern) -> Bool {

@@ -21,8 +21,10 @@ package protocol ListedRule: SendableMetatype {
 
 extension ListedRule {
     /// `names`: the endpoint's whole name, and that of a wildcard Ingress above it. An exception for one leaves the other's match.
-    package func applies(to names: [String]) -> Bool {
-        names.contains { name in pattern.matches(name) && !exceptions.contains { $0.excepts(name) } }
+    package func applies(to names: [String], hasDomain: Bool) -> Bool {
+        // Tenants choose their endpoints' names, so the operator spares one only by naming a tenant, in the exception or in `match`.
+        let needsTenant = hasDomain && isOperators && !pattern.namesTenant
+        return names.contains { name in pattern.matches(name) && !exceptions.contains { $0.excepts(name, hasDomain: needsTenant) } }
     }
 }
 

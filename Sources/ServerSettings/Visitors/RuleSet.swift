@@ -55,17 +55,19 @@ package struct RuleSet<Rule: ListedRule> {
     }
 
     /// The rules that `except` keeps from the endpoint.
-    package func excepted(for names: [String], tenantRules: [Rule]) -> [Rule] {
+    package func excepted(for names: [String], tenantRules: [Rule], hasDomain: Bool) -> [Rule] {
         let tenant = OwnerName.tenantName(ofEndpoint: names[0])
         let all = configured + guards.filter { $0.list.applies(toTenant: tenant) }.flatMap { $0.entries } + tenantRules
-        return all.filter { rule in !rule.exceptions.isEmpty && !rule.applies(to: names) && names.contains { rule.pattern.matches($0) } }
+        return all.filter { rule in
+            !rule.exceptions.isEmpty && !rule.applies(to: names, hasDomain: hasDomain) && names.contains { rule.pattern.matches($0) }
+        }
     }
 
     /// The rules of `piko rules` that give the endpoint only a timeout or an affinity, so that `rules` leaves them out.
-    package func onlyPreferring(for names: [String]) -> [Rule] {
+    package func onlyPreferring(for names: [String], hasDomain: Bool) -> [Rule] {
         let tenant = OwnerName.tenantName(ofEndpoint: names[0])
         let added = guards.filter { $0.list.source == .rule && $0.list.applies(toTenant: tenant) }.flatMap { $0.entries }
-        return added.filter { !$0.config.restricts && $0.applies(to: names) }
+        return added.filter { !$0.config.restricts && $0.applies(to: names, hasDomain: hasDomain) }
     }
 
     private static func entries(of list: [Rule], for names: [String], hasDomain: Bool) -> [Rule] {
@@ -73,7 +75,7 @@ package struct RuleSet<Rule: ListedRule> {
             return RuleList.entries(of: list, for: names, hasDomain: hasDomain)
         }
         let tenant = OwnerName.tenantName(ofEndpoint: names[0]) ?? ""
-        return list.filter { $0.applies(to: names) }.map { rule in
+        return list.filter { $0.applies(to: names, hasDomain: hasDomain) }.map { rule in
             let aim = rule.pattern.aim(atTenant: tenant, hasDomain: hasDomain && rule.isOperators)
             if aim == .owner { return rule }
             return Rule(rule.config, isOperators: rule.isOperators, isHidden: rule.isHidden, aim: aim, source: rule.source)
@@ -93,11 +95,11 @@ package struct RuleSet<Rule: ListedRule> {
     }
 
     /// The rules of `piko rules` win in the order of `precedes`. The endpoint's `rules` from files come last.
-    package func preferences(for names: [String], among rules: [Rule]) -> RulePreferences {
+    package func preferences(for names: [String], among rules: [Rule], hasDomain: Bool) -> RulePreferences {
         let tenant = OwnerName.tenantName(ofEndpoint: names[0])
         let added = guards.filter { guards in
             guard guards.list.preferences != RulePreferences(), guards.list.applies(toTenant: tenant) else { return false }
-            return guards.entries.first?.applies(to: names) == true
+            return guards.entries.first?.applies(to: names, hasDomain: hasDomain) == true
         }
         let ranked = added.sorted { Self.precedes($0.entries[0].config.match, $1.entries[0].config.match) }
         let all = ranked.map { $0.list.preferences } + [RulePreferences(Self.ranked(rules).map { $0.config })]

@@ -106,15 +106,16 @@ final class AccessMap {
             }
             return RuleDocument(rule.config, from: rule.source, tenant: rule.isOperators ? nil : tenant?.id)
         }
-        let excepted = ruleSet.excepted(for: names, tenantRules: tenant.map(ownRules) ?? [])
-        return ((inForce(at: name).rules + ruleSet.onlyPreferring(for: names)).map(document), excepted.map(document))
+        let hasDomain = owners.server.hasDomain
+        let excepted = ruleSet.excepted(for: names, tenantRules: tenant.map(ownRules) ?? [], hasDomain: hasDomain)
+        return ((inForce(at: name).rules + ruleSet.onlyPreferring(for: names, hasDomain: hasDomain)).map(document), excepted.map(document))
     }
 
     private func inForce(at name: String) -> (rules: [PlainRule], preferences: RulePreferences) {
         let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
         let own = tenant(named: NameSearch.tenant(name)).map(ownRules) ?? []
         let listed = ruleSet.rules(for: names, tenantRules: own, hasDomain: owners.server.hasDomain)
-        return (listed, ruleSet.preferences(for: names, among: listed))
+        return (listed, ruleSet.preferences(for: names, among: listed, hasDomain: owners.server.hasDomain))
     }
 
     func exposure(of endpoint: EndpointFacts) -> Exposure {

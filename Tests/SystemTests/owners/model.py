@@ -171,8 +171,10 @@ class Rule:
     exceptions: tuple[str, ...] = ()
 
     def matches(self, owner: Owner, endpoint: str) -> bool:
+        """An exception spares a tenant only if it or the pattern names one. Only the operator's rules have exceptions."""
         name = owner.full_name(endpoint) if "/" in self.pattern else endpoint
-        is_excepted = any(fnmatchcase(owner.full_name(endpoint) if "/" in one else endpoint, one) for one in self.exceptions)
+        exceptions = [one for one in self.exceptions if not owner.tenant or "/" in one + self.pattern]
+        is_excepted = any(fnmatchcase(owner.full_name(endpoint) if "/" in one else endpoint, one) for one in exceptions)
         return fnmatchcase(name.lower(), self.pattern.lower()) and not is_excepted
 
     def effect_at(self, owner: Owner, is_own: bool) -> Effect:

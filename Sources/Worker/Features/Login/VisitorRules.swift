@@ -104,7 +104,7 @@ final class VisitorRules {
     /// `name`: the whole name.
     func policy(named name: String) -> EndpointPolicy {
         let rules = rules(of: name)
-        let preferences = ruleSet.preferences(for: names(of: name), among: rules)
+        let preferences = ruleSet.preferences(for: names(of: name), among: rules, hasDomain: tenants.hasUsers)
         return EndpointPolicy(rules, endpoint: name, version: version, preferences: preferences)
     }
 
