@@ -22,9 +22,10 @@ final class PreparedRule: ListedRule {
             dropped = config.remove.map(FieldEdits.name) + lines.map(\.name) + (subject.isEmpty ? [] : [FieldEdits.name(subject)])
         }
 
-        var withoutValues: Headers {
+        /// It still drops those fields.
+        func withoutValues(where isLeftOut: ([UInt8]) -> Bool) -> Headers {
             var headers = self
-            headers.lines = []
+            headers.lines.removeAll { isLeftOut($0.name) }
             return headers
         }
     }
@@ -161,6 +162,8 @@ final class EndpointPolicy {
     /// The fields that a request loses, and those that it gains.
     let droppedNames: [[UInt8]]
     let addedLines: [UInt8]
+    /// For each rule, the fields of its `copy_headers` that a rule of a higher rank supplies.
+    let overruledCopies: [[[UInt8]]]
     /// The names of those lines, whose values no log shows.
     let hiddenNames: [String]
     let ruledTrace: TraceFields
@@ -225,7 +228,8 @@ final class EndpointPolicy {
         // Another owner's service could use the token at the API that it was made for.
         let tokens = rules.contains { $0.hasJWT && !$0.isForOwner } ? [FieldEdits.name("authorization")] : []
         droppedNames = whole?.droppedNames ?? rules.flatMap { $0.request.dropped + $0.copied } + orphans + tokens
-        addedLines = Self.lines(ranked.map { $0.isForOwner ? $0.request : $0.request.withoutValues }).flatMap(\.self)
+        addedLines = whole?.addedLines ?? Self.requestLines(of: ranked)
+        overruledCopies = whole?.overruledCopies ?? rules.map { rule in rule.copied.filter { Self.isOverruled($0, of: rule, in: ranked) } }
         hiddenNames = configs.flatMap(\.requestHeaders.setNames)
         droppedResponseNames = rules.flatMap(\.response.dropped)
         decidesCaching = droppedResponseNames.contains(FieldEdits.name("cache-control"))
@@ -282,6 +286,21 @@ final class EndpointPolicy {
             return !ranked[..<index].contains { $0.request.dropped.contains(name) || $0.copied.contains(name) }
         }
         return deciding.map { ranked[$0].config.subjectHeader }
+    }
+
+    /// Whether a rule of a higher rank gives the request's field a value. Between entries of `endpoints`, forward auth adds to that.
+    private static func isOverruled(_ name: [UInt8], of rule: PreparedRule, in ranked: [PreparedRule]) -> Bool {
+        ranked.prefix { $0 !== rule }.contains { higher in
+            guard higher.isForOwner else { return false }
+            if FieldEdits.name(higher.config.subjectHeader) == name { return true }
+            guard higher.config.addsUp || rule.config.addsUp else { return false }
+            return higher.copied.contains(name) || higher.request.lines.contains { $0.name == name }
+        }
+    }
+
+    private static func requestLines(of ranked: [PreparedRule]) -> [UInt8] {
+        let headers = ranked.map { rule in rule.request.withoutValues { !rule.isForOwner || isOverruled($0, of: rule, in: ranked) } }
+        return lines(headers).flatMap(\.self)
     }
 
     /// The first rule that names a field decides about it.

@@ -188,6 +188,8 @@ final class ForwardCheck: Channel {
         var lines: [UInt8] = []
         var authorizations: [[UInt8]] = []
         let isAllowed = (200..<300).contains(response.status)
+        let overruled = isAllowed ? visit.policy.overruledCopies[visit.checkedRules - 1] : []
+        var namesVisitor = false
         // The operator's service may well set a cookie for the whole domain.
         let shared = rule.isOperators ? [] : client.port.cookies.check(response.head, bytes, for: client)
         for field in response.head.fields where !Self.isOwn(field, bytes) {
@@ -198,6 +200,8 @@ final class ForwardCheck: Channel {
                     visit.cookieLines += Self.line(field, bytes)
                 }
             } else if FieldEdits.isNamed(field, bytes, anyOf: isAllowed ? rule.copied : Self.ownOfResponse) == isAllowed {
+                namesVisitor = true
+                if FieldEdits.isNamed(field, bytes, anyOf: overruled) { continue }
                 if field.known == .authorization {
                     authorizations.append([UInt8](copying: bytes.extracting(field.value)))
                 } else {
@@ -210,7 +214,7 @@ final class ForwardCheck: Channel {
             return OwnAnswer(status: response.status, fields: lines, body: response.body, cause: .authRefused).send(on: client)
         }
         // The check may have public paths of its own. On those, it names no visitor.
-        if lines.isEmpty, authorizations.isEmpty { visit.isStranger = true }
+        if !namesVisitor { visit.isStranger = true }
         if rule.isForOwner {
             visit.edits.added += lines
             visit.authorizations += authorizations
