@@ -13,6 +13,7 @@ protocol RevocationStore {
     var revocations: SortedList<Revocation> { get }
     func isFinal(_ entry: Revocation) -> Bool
     func user(named name: String) -> User?
+    func hasFleet(named name: String) -> Bool
     func isRevoked(subject: String, ofTenant tenant: String) -> Bool
     func revoke(_ entry: Revocation, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
 }
@@ -72,6 +73,7 @@ struct RevocationOperations: OperationSource {
                 throw Refusal(.unknown, field: "tenant", "no tenant is called \(tenant); did you mean \(tenant.lowercased())?")
             }
         }
+        try checkNamesNoOwner(entry)
         let listed = tokens.tokens(matching: entry)
         try store.revoke(entry) { outcome in
             var line = AuditEntry(values: request.json)
@@ -88,6 +90,19 @@ struct RevocationOperations: OperationSource {
                 }
                 warnOfUnsavedDevices(entry, in: answer) { call.reply($0, isNew: true, audit: nil, after: outcome) }
             }
+        }
+    }
+
+    /// An issuer chooses its subjects, so an API's customer may be called like a user or a fleet.
+    private func checkNamesNoOwner(_ entry: Revocation) throws(Refusal) {
+        guard entry.part == .subject, entry.tenant.isEmpty, !store.isFinal(entry) else { return }
+        let name = entry.value
+        let others = "for another holder of that sub, use --jti or --tenant-id, or take it out of the rule's subjects"
+        if store.user(named: name) != nil {
+            throw Refusal(.conflict, field: "sub", "\(name) is a user; to end the user, run piko users revoke \(name); \(others)")
+        }
+        if store.hasFleet(named: name) {
+            throw Refusal(.conflict, field: "sub", "\(name) is a fleet; to end a device, run piko fleet revoke; \(others)")
         }
     }
 
