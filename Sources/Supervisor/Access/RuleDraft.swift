@@ -31,6 +31,7 @@ struct RuleDraft {
         try checkLogin(of: added.rule)
         try chooseProvider(of: &added)
         try checkJWT(of: added.rule)
+        try checkNewGuards(of: added.rule)
         // Forgetting the flag must not close the tenants' endpoints.
         let wasWithoutTenant = !former.isEmpty && former.allSatisfy { $0.options.contains(.withoutTenant) }
         if request.settings.isWithoutTenant ?? wasWithoutTenant {
@@ -111,6 +112,23 @@ struct RuleDraft {
         if let problem = RuleMistakes.problem(ofIssuerIn: rule, among: config.rules.issuers.map(\.id)) {
             throw Refusal(field: "jwt_issuer", problem)
         }
+    }
+
+    /// A guard that `add` gives to a rule must not weaken the rule, nor be weaker than it was asked for.
+    private func checkNewGuards(of rule: EndpointRule) throws(Refusal) {
+        if rule.hasLogin, rule.hasJWT, kept.contains(where: { $0.hasLogin != $0.hasJWT }) {
+            throw Refusal(
+                .conflict, field: "match",
+                "its rule would admit an access token or a login; if you mean that, use piko rules set; to demand both, use another pattern"
+            )
+        }
+        let guards: [(EndpointRule) -> Bool] = [{ $0.hasLogin }, { $0.hasJWT }, { $0.requiresToken }, { !$0.access.allow.isEmpty }]
+        guard guards.contains(where: { has in has(rule) && !kept.contains(where: has) }) else { return }
+        let given = request.settings.callers
+        let inherited = Set(rule.except).subtracting(given.except ?? []).union(Set(rule.exceptPaths).subtracting(given.exceptPaths ?? []))
+        if inherited.isEmpty { return }
+        let advice = "if you mean that, repeat its exceptions or use piko rules set"
+        throw Refusal(.conflict, field: "match", "the new guard would skip \(inherited.sorted().joined(separator: ", ")) too; \(advice)")
     }
 
     private func joined(_ given: [String]?, _ old: [String]) -> [String] { Set(old + (given ?? [])).sorted() }
