@@ -199,7 +199,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .loginUnavailable: "the login provider is unreachable, or its answer is not valid"
         case .crossOrigin: "a page of another origin sent the request with the visitor's session"
         case .authRefused: "the forward auth service refused the request"
-        case .authUnavailable: "the forward auth service is unreachable or failed"
+        case .authUnavailable: "the forward auth service is unreachable or failed, or the keys of a token's issuer are missing"
         case .bodyLimit: "the request body is too large"
         case .rulesUnproven: "the request came by a node or stream that did not check the endpoint's rules"
         case .webhookSignature: "the webhook's signature is missing, wrong or outdated"
