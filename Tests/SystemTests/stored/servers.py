@@ -108,9 +108,9 @@ def record_domain(site):
     settings["login"] = {"host": "login.localhost", "key_files": [site.new_key("login")], "providers": [entry(provider)]}
     settings["fleet"] = {"key_file": [site.new_key("fleet")]}
     settings["admin"]["auth"] = {"hmac_secret_key_file": site.new_key("admin")}
-    if site.since(4):
-        mill = write_tenant_files(site, settings)
-    else:
+    # Since 0.13.0, a server with a domain takes no tenants from files.
+    mill = write_tenant_files(site, settings) if site.since(4) and not site.since(13) else None
+    if not site.since(4):
         settings["endpoints"] = shared["endpoints"]
         settings["proxy"] |= shared["proxy"]
     if site.since(12):
@@ -125,7 +125,8 @@ def record_domain(site):
         site.apply(shared)
         site.stop_servers()
         site.start_servers("server")
-        use_tenant_files(site, mill)
+        if mill:
+            use_tenant_files(site, mill)
         record_stored_tenants(site)
         record_admin_keys(site)
     record_claims(site, ada)
@@ -140,6 +141,8 @@ def record_domain(site):
         staff.record_token_or_user(site, ada, provider)
         record_rule_keys(site)
         updates.record_update(site)
+    if site.since(13):
+        record_rules_and_routes(site)
     record_certificates(site)
     if site.since(6):
         site.facts["events"] = site.api("GET", "events?limit=1000")["items"]
@@ -259,7 +262,7 @@ def record_stored_tenants(site):
 
     site.put_tenant("farm", {"domains": ["farm.localhost"], "public": True})
     count_usage(site, "farm", token("farm"), 5)
-    site.facts["tenants"] |= {"acme": "active", "shop": "suspended", "farm": "active"}
+    site.facts.setdefault("tenants", {}).update(acme="active", shop="suspended", farm="active")
 
 
 def record_admin_keys(site):
@@ -310,6 +313,24 @@ def record_rule_keys(site):
     site.manage("rules", "add", "ada-limited", *limits, "--allow-group", "Domain Admins", "--public-path", "/healthz")
     listed = {"timeout": "7m0s", "max_body_bytes": 4_096, "max_request_rate": 500}
     site.row("rules", match="ada-limited", **listed, allow_group=["Domain Admins"], public_paths=["/healthz"])
+
+
+def record_rules_and_routes(site):
+    """A tenant stores them, so that the server's own list stays one of `endpoints`."""
+    rules = [{"match": "*", "except": ["open*"], "except_paths": ["/hook"], "access": OFFICE_ONLY, "max_visitor_rate": "6000/m"}]
+    routes = [
+        {"host": "standby.lab.localhost", "endpoint_id": "open-gone", "fallback": ["open"], "unavailable": "Back soon"},
+        {"host": "page.lab.localhost", "endpoint_id": "open", "respond": "Closed today"},
+    ]
+    site.put_tenant("lab", {"domains": ["lab.localhost"], "public": True, "rules": rules, "routes": routes})
+    site.note("tenants", "lab", "active")
+    token = site.manage("tenants", "token", "lab", "--output", "table")
+    for endpoint in "web", "open":
+        site.agent(f"the agent of lab/{endpoint}", token, endpoint, tenant="lab")
+    site.office_only("a stored list of rules", "web.lab.localhost", "lab/web")
+    site.visit("a stranger at a rule's exception", "open.lab.localhost", "lab/open")
+    site.visit("a route's fallback", "standby.lab.localhost", "lab/open")
+    site.visit("a route's own page", "page.lab.localhost", "Closed today")
 
 
 def record_certificates(site):
