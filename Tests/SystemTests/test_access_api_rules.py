@@ -5,6 +5,8 @@ import json
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from owners.agents import enrol
+from owners.changes import claims_of
 from peer import agent as agents
 from peer import http1
 from peer.http1 import wait_until
@@ -26,6 +28,8 @@ OWN_CORS = [("Access-Control-Allow-Origin", "*"), ("Access-Control-Allow-Credent
 def answer(request):
     if request.has("upgrade"):
         return b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
+    if request.target == "/vouch":
+        return http1.response(headers=[("X-Customer", "copied"), ("X-Plan", "copied")])
     return http1.response(headers=OWN_CORS, body=b"served")
 
 
@@ -86,7 +90,7 @@ def shop(joined, service):  # noqa: F811
 
 def test_an_api_behind_a_second_node(shop):
     wide = {"match": "ada-*", "except": ["ada-db"], "request_headers": {"remove": ["X-Role"]}}
-    shop.apply({"match": "ada-api", **API, "max_visitor_rate": "20/m", "except_paths": ["/hook"]}, wide)
+    assert "lose a guard" not in shop.apply({"match": "ada-api", **API, "max_visitor_rate": "20/m", "except_paths": ["/hook"]}, wide)
     shop.wait(200, "c-0")
     subject = "c-\r\nX-Role: <b>é"
     served = shop.ask(subject, "/", PAGE, ("X_Customer", "boss"), ("X-Role", "boss"), piko=7)
@@ -109,6 +113,11 @@ def test_an_api_behind_a_second_node(shop):
     assert 1 <= int(seconds) <= 3 and shop.ask("c-modest").status == 200
     assert "c-greedy" in shop.far.server.log and "c-greedy" not in piko("events", "--visits", *shop.far.control).stdout
 
+    forged = '" forged="1'
+    assert shop.ask(f"eve{forged}\nforged line", "/", ("Origin", f"https://a{forged}.shop.test")).status == 403
+    wait_until(lambda: "forged line" in shop.far.server.log, DEADLINE)
+    assert "\nforged line" not in shop.far.server.log and forged not in shop.far.server.log
+
     said = succeeds("explain", "ada-api", "--output", "table", *shop.far.control)
     assert all(text in said for text in ("partly public", "/hook", "company", "c-*", "20/m", "https://*.shop.test", "ada-*")), said
     assert "Excepted:" in succeeds("explain", "ada-db", "--output", "table", *shop.far.control)
@@ -118,6 +127,7 @@ def test_keys_rotate_and_outlast_their_issuer(shop):
     shop.issuer.is_down = True
     shop.apply({"match": "ada-api", **API})
     assert shop.ask("c-1").status == 503 and shop.far.ask_admin("/ready").status == 200
+    wait_until(lambda: "issuer" in succeeds("server", "status", "failures", "--output", "table", *shop.far.control), DEADLINE)
     shop.issuer.is_down = False
     shop.wait(200, "c-1")
     old = bearer(shop.issuer.issue("c-1"))
@@ -160,6 +170,12 @@ def test_a_tenant_gets_only_what_is_meant_for_it(shop):
     assert "Now admit more visitors" in shop.apply({"match": "api", "jwt": JWT}, {"match": "acme/api", **API, "token": "waived"})
     assert shop.ask("c-1", name=host).status == 200
 
+    # A tenant chooses its endpoints' names, so only an exception that names the tenant spares them.
+    for exception, status in ("api", 403), ("acme/api", 200):
+        shop.apply({"match": "*", "except": ["ada-api", exception], "access": {"allow": ["192.0.2.1"]}})
+        assert (shop.ask(None, "/", *own, name=host).status, shop.ask().status) == (status, 200)
+        assert ("Excepted:" in succeeds("explain", "acme/api", "--output", "table", *shop.far.control)) == (status == 200)
+
     # A question of forward auth would skip the operator's guard, so no path of it may be asked.
     shop.apply({"match": "acme/api", "jwt": JWT, "except_paths": ["/check"]})
     asking = {"match": "web", "forward_auth": {"endpoint_id": "api", "path": "/check"}}
@@ -171,6 +187,51 @@ def test_a_tenant_gets_only_what_is_meant_for_it(shop):
     assert shop.ask(None, "/check", name=host).status == 401 and shop.ask(None, "/check", *own, name=host).status == 200
     for wrong in {"rules": rules, "endpoints": rules}, {"rules": [{"match": "a", "jwt": JWT | {"issuer": "other"}}]}:
         shop.api("PATCH", "tenants/acme", wrong, status=400)
+
+
+def test_one_rule_decides_a_header_that_forward_auth_copies(shop):
+    shop.serve("check", token((shop.home.state / "agents.key").read_text().strip()))
+    shop.wait(200, name="check")
+    asking = {"forward_auth": {"endpoint_id": "check", "path": "/vouch", "copy_headers": ["X-Customer", "X-Plan"]}}
+    naming = {"jwt": JWT, "subject_header": "X-Customer", "request_headers": {"set": {"X-Plan": "set"}}}
+    for narrow, wide, values in (naming, asking, ["c-1", "set"]), (asking, naming, ["copied"] * 2), (asking, asking, ["copied"] * 2):
+        shop.apply({"match": "ada-*", **wide, "access": {"deny": ["192.0.2.1"]}}, {"match": "ada-api", **narrow})
+        shop.wait(200, "c-1")
+        seen = shop.recorder.requests[-1]
+        assert seen.all("x-customer") + seen.all("x-plan") == values
+
+
+def test_add_and_revoke_refuse_to_do_more_than_was_asked(joined, program, tmp_path):  # noqa: F811
+    [node] = joined(1).nodes
+    api = Api(node.admin, new_key(node.control[1]))
+    key = tmp_path / "shared.key"
+    key.write_text(succeeds("token", "key"))
+    issuer = Issuer()
+    provider = {"id": "staff", "issuer": f"http://127.0.0.1:{issuer.server_port}", "client_id": "a", "client_secret": "b"}
+    login = {"host": f"login.{DOMAIN}", "key_files": [str(key)], "providers": [provider]}
+    done = node.apply({"login": login, "fleet.key_file": [str(key)], "proxy.issuers": [issuer.entry()]})
+    assert done.returncode == 0, done.stderr
+
+    jwt, people = {"jwt_issuer": "company", "jwt_audience": "shop", "jwt_subjects": ["*"]}, {"allow_domain": ["example.com"]}
+    office = {"allow_ip": ["192.0.2.1"]}
+    pairs = [(jwt, people), (people, jwt), (jwt | {"except_paths": ["/hook"]}, office), (office | {"except": ["db"]}, people)]
+    for number, (first, second) in enumerate(pairs):
+        match = {"match": f"a{number}*"}
+        api("POST", "rules", match | first)
+        assert "piko rules set" in api("POST", "rules", match | second, status=409)["error"]
+        api("POST", "rules", match | {"timeout": "1m"})
+    api("POST", "rules", {"match": "a2*", "except_paths": ["/hook"], **office})
+
+    node.invite("ada")
+    device = enrol(node, succeeds("fleet", "key", "--key-file", key, "--prefix", "pump").strip())
+    program("agent", "http", claims_of(device)["sub"], issuer.server_port, *node.agent_flags(device))
+    wait_until(lambda: api("GET", "devices")["items"], DEADLINE)
+    for name, cure in ("ada", "piko users revoke ada"), ("pump", "piko fleet revoke"):
+        done = piko("token", "revoke", "--sub", name, *node.control)
+        assert done.returncode == 1 and cure in done.stderr and "--jti" in done.stderr
+    assert not api("GET", "revocations")["items"]
+    api("POST", "revocations", {"sub": "ada", "tenant": "acme"})
+    issuer.stop()
 
 
 def test_commands_and_files_refuse_what_would_weaken_a_rule(joined):  # noqa: F811
