@@ -129,7 +129,8 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     press(browser, "Protect")
     # This server has no login and no tenants.
     offered = [one.get_attribute("name") for one in browser.find_elements(By.CSS_SELECTOR, "dialog [name]")]
-    assert offered == ["allow_ip", "token", "timeout", "max_body_bytes", "max_request_rate"]
+    callers = ["except_paths", "subject_header", "cors_origins"]
+    assert offered == ["allow_ip", "token", *callers, "timeout", "max_body_bytes", "max_request_rate", "max_visitor_rate"]
     assert_fits(browser, "protect")
     fill(browser, allow_ip="the office")
     press(browser, "Add rule")

@@ -109,6 +109,26 @@ def test_a_rule_takes_every_key_and_keeps_those_that_the_form_lacks(gateway, nod
     assert not rule().keys() & {"timeout", "max_body_bytes", "provider"}
 
 
+def test_a_rules_subjects_and_origins_stay_text(gateway, node, browser):
+    issuer = {"id": "shop", "issuer": "https://id.test/", "jwks": {"endpoint": f"http://127.0.0.1:{free_port()}/keys"}}
+    (gateway.folder / "issuers.yaml").write_text(json.dumps({"proxy": {"issuers": [issuer]}}))
+    succeeds("server", "apply", gateway.folder / "issuers.yaml", *node.control)
+    gateway.connect(node)
+    browser.expected = ["status of 400"]
+    call(node, "POST", "rules", {"match": "acme/web", "jwt_issuer": "shop", "jwt_audience": "api", "jwt_subjects": [HOLDER]})
+    browser.show("endpoint?name=acme/web")
+    press(browser, "Change rule")
+    fill(browser, cors_origins=f"https://{HOLDER}")
+    press(browser, "Save")
+    is_refused_at(browser, "cors_origins")
+    assert HOLDER in browser.text("dialog") and not browser.find_elements(By.CSS_SELECTOR, "img[src=x]")
+    fill(browser, cors_origins="https://*.shop.test")
+    press(browser, "Save")
+    sees(browser, "#endpoint-facts", "https://*.shop.test")
+    sees(browser, "#endpoint-facts", HOLDER)
+    assert not browser.find_elements(By.CSS_SELECTOR, "img[src=x]")
+
+
 def test_a_user_gets_an_email_and_reaches_a_tenant(gateway, node, browser):
     gateway.connect(node)
     browser.expected = ["status of 400"]
