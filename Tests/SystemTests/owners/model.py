@@ -177,9 +177,13 @@ class Rule:
         is_excepted = any(fnmatchcase(owner.full_name(endpoint) if "/" in one else endpoint, one) for one in exceptions)
         return fnmatchcase(name.lower(), self.pattern.lower()) and not is_excepted
 
+    def is_meant_for(self, owner: Owner) -> bool:
+        """An operator's rule only restricts a tenant, unless its pattern names that tenant, in its exact case."""
+        return not owner.tenant or self.pattern.startswith((owner.word, "*/"))
+
     def effect_at(self, owner: Owner, is_own: bool) -> Effect:
-        """A waiver needs a pattern that names the tenant, in its exact case. Otherwise the rule only closes streams."""
-        is_meant = is_own or not owner.tenant or self.pattern.startswith(owner.word)
+        """A waiver that is not meant for the owner only closes streams."""
+        is_meant = is_own or self.is_meant_for(owner)
         return Effect.BODY_LIMIT if self.effect is Effect.WAIVED and not is_meant else self.effect
 
     @property
@@ -272,7 +276,9 @@ class Model:
         if not probe.email:
             return probe.credential
         users = [user for user in self.living(Kind.USER) if user.settings.get("email") == probe.email]
-        counts = self.effects(owner, endpoint) & TOKEN_GUARDS == {Effect.TOKEN_OR_USER}
+        opening = [rule for rule in self.rules_at(owner, endpoint) if rule.effect is Effect.TOKEN_OR_USER]
+        is_meant = any(rule in owner.rules or rule.is_meant_for(owner) for rule in opening)
+        counts = is_meant and Effect.TOKEN not in self.effects(owner, endpoint)
         return self.credential_of(users[0]) if counts and len(users) == 1 else None
 
     def new_reach(self, pattern: str) -> Gift:
@@ -308,10 +314,13 @@ class Model:
         values = [self.secrets[rule.value] for rules in self.lists.values() for rule in rules if rule.effect is Effect.HEADER]
         return any(gift.pattern.startswith(tenant.word) and gift.is_inherited_by(tenant) for gift in [*self.routes.values(), *values])
 
-    def effects(self, owner: Owner, endpoint: str) -> set[Effect]:
+    def rules_at(self, owner: Owner, endpoint: str) -> list[Rule]:
         """Every rule that matches applies."""
         rules = [*(rule for rules in self.lists.values() for rule in rules), *owner.rules, *self.guards]
-        return {rule.effect_at(owner, rule in owner.rules) for rule in rules if rule.matches(owner, endpoint)}
+        return [rule for rule in rules if rule.matches(owner, endpoint)]
+
+    def effects(self, owner: Owner, endpoint: str) -> set[Effect]:
+        return {rule.effect_at(owner, rule in owner.rules) for rule in self.rules_at(owner, endpoint)}
 
     def may_be_blocked(self, owner: Owner) -> bool:
         """The operator's files win over a stored owner. Of two owners that got one name in a partition, only one keeps it."""
