@@ -28,7 +28,7 @@ struct Rollout {
     private var aliases: [String: String] = [:]
     /// How many of the unchanged devices no step counts.
     private var exemptCount = 0
-    /// They get the order before the first step, and are unchanged if they carry it out.
+    /// They get the order after the last step, so that a silent one delays no device that needs it.
     private var presumed: [DeviceView] = []
 
     init(_ goal: RolloutGoal, _ config: FleetToolConfig) throws(CommandFailure) {
@@ -50,7 +50,9 @@ struct Rollout {
             let pause = UInt32(2 + min(20 * ((SystemClock.now - started) / .seconds(1)), 60))
             if results.isEmpty { throw CommandFailure("no enrolled device matches; see piko fleet list") }
             // Devices that return later follow the same steps, because those that went before may have been none.
-            guard try confirmPresumed(), try roll(ready), config.waits, count(.offline) > 0, count(.notStarted) == 0 else { break }
+            guard try roll(ready) else { break }
+            try confirmPresumed()
+            guard config.waits, count(.offline) > 0, count(.notStarted) == 0 else { break }
             if !isWaiting { Output.complain("waiting for \(Self.phrase(count(.offline), "offline device"))\n") }
             isWaiting = true
             sleep(pause)
@@ -129,13 +131,12 @@ struct Rollout {
         return ready.filter { !$0.hasFailedLastOrder } + ready.filter(\.hasFailedLastOrder)
     }
 
-    /// Returns false if one of them failed.
-    private mutating func confirmPresumed() throws(CommandFailure) -> Bool {
+    /// Those that carry out the order are unchanged.
+    private mutating func confirmPresumed() throws(CommandFailure) {
         let devices = exchange(&presumed, with: [])
-        if devices.isEmpty { return true }
-        let outcomes = try deliver(to: devices, title: "without an update")
+        if devices.isEmpty { return }
+        _ = try deliver(to: devices, title: "without an update")
         for device in devices where results[device.key]?.result == .done { results[device.key] = (.unchanged, "") }
-        return !outcomes.contains(.failed)
     }
 
     /// Returns false if a step failed.
