@@ -64,7 +64,9 @@ def test_a_playbook_leaves_timed_reach_and_a_plain_change_removes_it(node):
     assert {"user": "eve", **timed[0]} in call(node, "GET", "tenants/plant")["reached_by"]
     assert f"plant/ssh (until {timed[0]['expires']})" in succeeds("users", "list", "--output", "table", *node.control)
     with connect(node, eve, "plant/ssh") as stream:
-        succeeds("users", "put", "eve", "--reach", "plant/db", *node.control)
+        for reach in "", "plant/db":
+            done = piko("users", "put", "eve", "--reach", reach, *node.control)
+            assert done.returncode == 0 and f"eve keeps the reach to plant/ssh until {timed[0]['expires']}" in done.stderr
         call(node, "PUT", "users/eve", call(node, "GET", "users/eve"))
         assert call(node, "PATCH", "users/eve", {"note": "n"})["timed_reach"] == timed
         done = piko("users", "change", "eve", "--reach", "plant/db", *node.control)

@@ -1,5 +1,6 @@
 // `piko users`: the people who are invited.
 
+import PikoBase
 import PikoConfig
 import PikoDocuments
 import PikoHelpers
@@ -187,6 +188,12 @@ enum UserCommands {
         let user = UserDocument(answer)
         if let invite = user.invite {
             return try printInvite(answer, command, saying: "Invited \(command.name) \(ManageCommand.validity(invite.expires)).")
+        }
+        if let reach = request.change.reach {
+            for timed in user.timedReach ?? [] where !reach.contains(timed.reach) {
+                let kept = "\(command.name) keeps the reach to \(timed.reach) until \(timed.expires?.text ?? "its end")"
+                Output.complain(VisibleText.escaping("warning: \(kept); only piko users change --reach ends it earlier") + "\n")
+            }
         }
         var news = "\(command.name) already has these settings."
         if user.receipt.isChanged == true { news = isDryRun ? "This would add or change \(command.name)." : "Changed \(command.name)." }
