@@ -6,6 +6,7 @@ import json
 import os
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -74,7 +75,25 @@ def test_the_later_order_wins_and_the_device_has_a_history(fleet, managed, signe
     revert, update, _ = changes(api(fleet))
     assert revert.startswith("device.revert by key ada") and revert.endswith("done") and "version 99.0.0, failed: " in update
     assert changes(Api(fleet.nodes[0].admin, fleet.admin)) == []
+    # Release 0.12.0 shows this member to everyone.
+    lines = [line.split("\t") for file in (fleet.folder / "node0/events").glob("log1-*") for line in file.read_text().splitlines()]
+    public = [json.loads(line[3])["detail"] for line in lines if line[2:3] == [device.name]]
+    assert "device.revert" in public and not any("ada" in detail for detail in public)
     assert len(fleet.nodes[0].logged("^audit$", action="device.update")) == 2
+
+
+def test_a_silent_device_without_an_update_delays_no_revert(fleet, managed, signer, program_host):
+    updated = managed()
+    assert roll_out(fleet, signer, program_host.publish(script())) == ["updated"]
+    silent = managed()
+    silent.program.process.send_signal(signal.SIGSTOP)
+    with ThreadPoolExecutor() as pool:
+        revert = pool.submit(fleet.command, "update", "--revert", "--all")
+        try:
+            wait_until(lambda: updated.stored == [], 15 * SLOW)
+        finally:
+            silent.program.process.send_signal(signal.SIGCONT)
+    assert revert.result().returncode == 0 and "1 reverted, 1 unchanged" in revert.result().stderr
 
 
 def test_a_crash_on_trial_ends_the_old_process_despite_an_open_request(fleet, managed, signer, program_host):

@@ -48,9 +48,16 @@ struct EventLines: Sendable {
 
     var bytes: [UInt8] = []
 
+    /// Holds the detail of a change that is not in the audit log's share. Release 0.12.0 shows such a change to readers without a key.
+    private static let adminDetail = "admin_detail"
+
     static func line(_ event: EventDocument, share: String) -> [UInt8] {
+        var json = event.json
+        if event.kind == .changed, share != EventShare.audit {
+            json = json.updating([JSONMember("detail", .string(event.cause)), JSONMember(adminDetail, .string(event.detail))])
+        }
         let head = "\(event.id)\t\(VisibleText.escaping(share))\t\(VisibleText.escaping(event.subject))\t"
-        return CheckedLine.seal(Array(head.utf8) + event.json.documentBytes)
+        return CheckedLine.seal(Array(head.utf8) + json.documentBytes)
     }
 
     var lines: [Line] {
@@ -79,7 +86,12 @@ struct EventLines: Sendable {
         isWhole(line) ? JSONValue(document: Array(bytes[field(from: line.subject.upperBound + 1, of: line.whole)])) : nil
     }
 
-    func event(_ line: Line) -> EventDocument? { json(line).map { EventDocument($0) } }
+    func event(_ line: Line) -> EventDocument? {
+        guard let json = json(line) else { return nil }
+        var event = EventDocument(json)
+        if let detail = json[Self.adminDetail]?.string { event.detail = detail }
+        return event
+    }
 
     /// The line with its newline.
     func stored(_ line: Line) -> ArraySlice<UInt8> { bytes[line.whole.lowerBound..<min(line.whole.upperBound + 1, bytes.count)] }
