@@ -14,6 +14,7 @@ package struct HistorySubject: Document {
     package var isKnown = true
     package var ownedSince: DateTime?
     package var hasEarlier = false
+    package var isBeforeOwner = false
 
     package init() {}
 
@@ -23,6 +24,7 @@ package struct HistorySubject: Document {
         fields.map("known", &isKnown, "False if neither a record nor the history has the name. Only the first page tells.")
         fields.map("owned_since", &ownedSince, "Set if the list starts here, because the name's present owner was created then.")
         fields.map("has_earlier", &hasEarlier, "Whether until=owned_since would list something. Only the first page tells.")
+        fields.map("before_owner", &isBeforeOwner, "Whether the period ends before the name's present owner was created.")
     }
 }
 

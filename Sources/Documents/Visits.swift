@@ -29,7 +29,7 @@ package struct VisitDocument: Document {
         fields.map("subject", &subject, "The endpoint.")
         fields.optional("alias", &alias, "The endpoint's name with its device's present alias.")
         fields.map("event", &kind)
-        fields.map("visitor", &visitor, "user NAME, login ADDRESS, token HOLDER, token #JTI, or refused NAME for a user without reach.")
+        fields.map("visitor", &visitor, "user NAME, login ADDRESS, token HOLDER, token #JTI, or, only with refused=true, refused NAME.")
         fields.map("address", &address, "The visitor's IP address, or * for visits that were merged at a limit.")
         fields.map("node", &node, "The node that admitted the visitor.")
         fields.map("seconds", &seconds, "How long the visit has lasted. Null in the history's connected items.")

@@ -20,6 +20,11 @@ final class HistoryQuery {
         var searched: HistorySubject?
     }
 
+    private struct Found {
+        let id: String
+        let line: ArraySlice<UInt8>
+    }
+
     private let request: HistoryRequest
     private let parts: any FeatureParts
     private let meaning: SubjectResolver.Meaning
@@ -50,17 +55,17 @@ final class HistoryQuery {
 
     private func start(_ done: @escaping (Result) -> Void) {
         let stored = request.stored(meaning)
-        let finish = { [self] (answers: [EventLines], question: EventQuestion) in
-            merge(answers, question)
+        let finish = { [self] (found: [Found]) in
+            merge(found, limit: stored.limit)
             describeSubject { done(self.result) }
         }
-        if request.lines == .events { return ask(service, stored) { finish($0, stored) } }
+        if request.lines == .events { return ask(service, stored) { answers in finish(answers.flatMap { Self.matching($0, stored) }) } }
         // In this order, a visit that ends in between is found twice and not missed.
         let open = request.open(meaning)
         ask(service, open) { [self] answers in
-            let unended = answers.map { Self.overlapping($0, open) }
-            guard request.lines == .visits else { return finish(unended, open) }
-            ask(service, stored) { answers in finish(unended + answers.map { Self.matching($0, stored) }, open) }
+            let unended = answers.flatMap { Self.matching(Self.overlapping($0, open), open) }
+            guard request.lines == .visits else { return finish(unended) }
+            ask(service, stored) { answers in finish(unended + answers.flatMap { Self.matching($0, stored) }) }
         }
     }
 
@@ -85,7 +90,7 @@ final class HistoryQuery {
     private func exists(_ question: EventQuestion, in services: [String], done: @escaping (Bool) -> Void) {
         guard let service = services.first else { return done(false) }
         ask(service, question) { [self] answers in
-            if answers.contains(where: { !Self.matching($0, question).bytes.isEmpty }) { return done(true) }
+            if answers.contains(where: { !Self.matching($0, question).isEmpty }) { return done(true) }
             exists(question, in: Array(services.dropFirst()), done: done)
         }
     }
@@ -95,6 +100,7 @@ final class HistoryQuery {
         if request.name.isEmpty { return done() }
         result.searched = meaning.subject
         result.searched?.ownedSince = request.ownedSince(meaning).map { DateTime($0) }
+        result.searched?.isBeforeOwner = request.isBeforeOwner(meaning)
         let mayBeUnknown = request.isFirstPage && !meaning.subject.isKnown && result.lines.bytes.isEmpty
         // Only admins may learn the names of visitors.
         let stores = [EventOperations.service] + (request.isAdmin ? [VisitOperations.service] : [])
@@ -111,10 +117,9 @@ final class HistoryQuery {
     // MARK: Merging
 
     /// A node ignores the parts of a question that its version does not know, so each answer is filtered again.
-    private static func matching(_ lines: EventLines, _ question: EventQuestion) -> EventLines {
-        var search = EventSearch(question)
-        search.scan(lines)
-        return search.result
+    private static func matching(_ lines: EventLines, _ question: EventQuestion) -> [Found] {
+        let search = EventSearch(question)
+        return lines.lines.compactMap { line in search.id(ifMatching: line, in: lines).map { Found(id: $0, line: lines.stored(line)) } }
     }
 
     /// The same for the time of an open visit's last use. Its length is rounded.
@@ -125,14 +130,18 @@ final class HistoryQuery {
         }
     }
 
-    /// Of two lines with the same ID, the first counts.
-    private func merge(_ answers: [EventLines], _ question: EventQuestion) {
-        var search = EventSearch(question)
-        for answer in answers { search.scan(answer) }
-        result.lines = search.result
-        let lines = result.lines.lines
-        guard lines.count == question.limit else { return }
-        result.next = result.lines.text(lines[lines.count - 2].id)
-        result.lines.bytes.removeSubrange(lines[lines.count - 1].whole.lowerBound...)
+    /// Each node's lines are in order, which makes the sort cheap. Of two lines with the same ID, the first counts.
+    private func merge(_ found: [Found], limit: Int) {
+        var last: String?
+        var count = 0
+        for one in found.sorted(by: { $0.id > $1.id }) where one.id != last {
+            count += 1
+            if count == limit {
+                result.next = last
+                return
+            }
+            result.lines.bytes += one.line
+            last = one.id
+        }
     }
 }

@@ -20,6 +20,7 @@ struct HistoryRequest {
     let name: String
     let isLiteral: Bool
     let isAdmin: Bool
+    private let showsRefusals: Bool
     private let limit: Int
     private let after: String?
     private let since: UnixTime
@@ -54,6 +55,7 @@ struct HistoryRequest {
         self.lines = lines
         name = call.query["subject"] ?? ""
         isLiteral = try Self.flag("literal", in: call.query)
+        showsRefusals = try Self.flag("refused", in: call.query)
         isAdmin = call.caller.role >= .admin
         limit = query.limit
         after = call.query["after"].flatMap { $0.isEmpty ? nil : $0 }
@@ -72,14 +74,20 @@ struct HistoryRequest {
 
     /// When the present owner's part of the period starts. Nil if the whole period is that owner's, or is before its time.
     func ownedSince(_ meaning: SubjectResolver.Meaning) -> UnixTime? {
-        guard let created = meaning.created, created > since else { return nil }
-        if let until, until <= created { return nil }
+        guard let created = meaning.created, created > since, !isBeforeOwner(meaning) else { return nil }
         return created
+    }
+
+    /// Whether the period ends before the name's present owner was created.
+    func isBeforeOwner(_ meaning: SubjectResolver.Meaning) -> Bool {
+        guard let created = meaning.created, let until else { return false }
+        return until <= created
     }
 
     /// Asks for one line more than the page has, to learn whether another page follows.
     func stored(_ meaning: SubjectResolver.Meaning) -> EventQuestion {
         var question = anyLine(meaning)
+        question.hidesRefusals = !showsRefusals
         question.limit = limit + 1
         question.first = EventDocument.firstID(at: ownedSince(meaning) ?? since)
         if let after { question.end = after }
@@ -100,7 +108,7 @@ struct HistoryRequest {
         question.first = ""
         var usedSince = since > now ? since : min(since, now - Self.reportDelay)
         // A former owner's visits have ended with that owner.
-        if let created = meaning.created, until.map({ $0 > created }) != false { usedSince = max(usedSince, created) }
+        if let created = meaning.created, !isBeforeOwner(meaning) { usedSince = max(usedSince, created) }
         question.usedSince = UInt64(clamping: usedSince.milliseconds)
         return question
     }
@@ -109,6 +117,7 @@ struct HistoryRequest {
     func earlierLine(_ meaning: SubjectResolver.Meaning) -> EventQuestion? {
         guard let created = ownedSince(meaning), lines == .events || lines == .visits else { return nil }
         var question = anyLine(meaning)
+        question.hidesRefusals = !showsRefusals
         question.first = EventDocument.firstID(at: since)
         question.end = EventDocument.firstID(at: created)
         return question

@@ -49,8 +49,7 @@ struct SubjectResolver {
     private func text(_ name: String) -> Meaning {
         var found = meaning(.text, name, SubjectTerms(text: name), created: startOfOwner(of: name))
         let isNode = name == parts.nodeID || parts.records.roster[name] != nil
-        let hasAgent = parts.routes.localCount(name) > 0 || !parts.routes.remoteNodes(of: name).isEmpty
-        found.subject.isKnown = isNode || hasAgent || owners.index.fleets.contains(name) || user(asVisitor: name) != nil
+        found.subject.isKnown = isNode || parts.hasAgent(of: name) || owners.index.fleets.contains(name) || user(asVisitor: name) != nil
         return found
     }
 
@@ -86,4 +85,9 @@ struct SubjectResolver {
         let examples = names.prefix(examplesMax).joined(separator: ", ") + (names.count > examplesMax ? " and more" : "")
         return Refusal(.conflict, field: "subject", VisibleText.escaping("\(name) stands for several \(noun); name one of \(examples)"))
     }
+}
+
+extension FeatureParts {
+    /// At any node.
+    func hasAgent(of endpoint: String) -> Bool { routes.localCount(endpoint) > 0 || !routes.remoteNodes(of: endpoint).isEmpty }
 }

@@ -113,6 +113,31 @@ import Testing
         #expect(kept.count > 400)
     }
 
+    @Test(arguments: ["acme/web", "web"]) func tokensWithoutAHolderCountAsOneVisitor(endpoint: String) {
+        var open = OpenVisits(personMax: 3)
+        for number in 0..<50 { _ = open.note(report("token #\(number)", endpoint), at: start) }
+        #expect(open.visits.count == 4)
+        #expect(openDetails(open, of: "token #*").count == 1)
+        _ = open.note(report("token nightshift", endpoint), at: start)
+        #expect(openDetails(open, of: "nightshift") == ["\(endpoint) token nightshift from 192.0.2.7, for 0 s"])
+
+        var store = EventLines(bytes: line("token nightshift", endpoint, at: 0))
+        for second in 1..<1_000 { store.bytes += line("token #\(second)", endpoint, at: second) }
+        store.trim(to: 80_000)
+        #expect(documents(store.bytes).first?.visitor == "token nightshift")
+    }
+
+    @Test func aChangeOutsideTheAuditLogHidesItsDetailFromTheLastRelease() throws {
+        var event = EventDocument(at: start, number: 1)
+        event.kind = .changed
+        event.cause = "device.update"
+        event.detail = "device.update by carol: failed"
+        let lines = EventLines(bytes: EventLines.line(event, share: "pump"))
+        let line = try #require(lines.lines.first)
+        #expect(lines.json(line)?.text("detail") == "device.update")
+        #expect(lines.event(line)?.detail == event.detail)
+    }
+
     @Test func aSearchCanStartWithTheOldest() {
         var search = EventSearch(EventQuestion(first: EventDocument.firstID(at: start + .seconds(5)), limit: 3, isOldestFirst: true))
         search.scan(EventLines(bytes: (0..<30).flatMap { line("token \($0)", at: $0) }))

@@ -80,6 +80,7 @@ def test_a_name_means_its_present_owner(node):
         assert done.returncode == 0 and "oldbank" not in done.stdout and name in done.stderr
         until = done.stderr.split("--until ")[1].strip(".\n")
         assert [one["visitor"] for one in rows(node, name, "--until", until)] == ["token oldbank"]
+        assert "former owner" not in done.stderr and "former owner" in piko("events", "--visits", name, "--until", until, *node.control).stderr
 
 
 def test_an_address_has_no_case_and_finds_its_user(node):

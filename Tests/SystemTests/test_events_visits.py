@@ -78,12 +78,32 @@ def test_each_admitted_visitor_is_one_visit_at_every_node(office):
     found = wait_visit(second, "user ada")
     assert (found["subject"], found["address"], found["node"], found["seconds"]) == ("acme/web", "127.0.0.1", "node0", None)
     assert [one["visitor"] for one in visits(second, "ada") if one["subject"] == "acme/web"] == ["token ada", "user ada"]
-    assert wait_visit(second, "eve")["visitor"] == "refused eve"
+    assert wait_until(lambda: visits(second, "eve", refused="true"), DEADLINE)[0]["visitor"] == "refused eve"
     assert visits(second, "ac") == visits(second, "acme/we") == visits(second, "eve", open="true") == []
     assert all(found["id"] in [one["id"] for one in visits(second, name)] for name in ("acme", "acme/web"))
     wait_until(lambda: "user ada" in stored(second), DEADLINE)
     table = succeeds("events", "--visits", "acme", "--since", "1h", "--output", "table", *second.control)
     assert re.search(r"open +acme/web +user ada +127.0.0.1", table) and re.search(r"refused +acme/web +user eve", table)
+
+
+def test_a_refusal_never_looks_like_access_and_names_no_invented_endpoint(office):
+    node = office.nodes[0]
+    headers = [("x-piko-authorization", "Bearer " + node.invite("mal").rsplit("~", maxsplit=1)[-1]), ("x-piko-tenant-id", "acme")]
+    for name in "web", "invented":
+        assert node.get(name, headers=headers).status == 401
+    wait_until(lambda: len(visits(node, "mal", refused="true")) == 2, DEADLINE, lambda: visits(node, refused="true"))
+    assert sorted(one["subject"] for one in visits(node, "mal", refused="true")) == ["*", "acme/web"]
+    assert visits(node, "mal") == visits(node, "mal", open="true", idle="true") == []
+    assert "refused" not in succeeds("events", "--visits", "acme", "--output", "json", *node.control)
+    exported = succeeds("events", "--visits", "acme", "--output", "csv", *node.control)
+    assert "refused,acme/web,,user mal" in exported and "invented" not in exported
+
+
+def test_one_time_tokens_count_as_one_visitor(office, demo):
+    node = office.nodes[0]
+    serve_tenants(node, office.program, demo[0], ["once"])
+    invent_holders(node, "once", 1_020, "jti")
+    assert wait_visit(node, "token #*")["subject"] == "once/*"
 
 
 def test_no_holder_passes_for_a_tenant_or_a_user(office):

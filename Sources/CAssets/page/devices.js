@@ -74,14 +74,14 @@ function history(device) {
   const shortName = (row) => row.subject === key ? "" : row.subject.replace(key, "…");
   const lists = [
     { name: "Latest events", path: "events", rows: (items) => items, detail: eventDetail },
-    session.mayChange && { name: "Latest visits", path: "visits", rows: visitRows, detail: visitDetail },
+    session.mayChange && { name: "Latest visits", path: "visits", query: { refused: true }, rows: visitRows, detail: visitDetail },
   ].filter(Boolean);
   const box = element("div", { id: "device-history", className: "cards" });
-  function show({ name, path, rows: rowsOf, detail }) {
+  function show({ name, path, query, rows: rowsOf, detail }) {
     // A late answer for the other list finds its place gone.
     const place = element("p", { className: "hint" }, "Loading…");
     box.replaceChildren(place);
-    api("GET", `${path}?${new URLSearchParams({ subject: key, limit: HISTORY_MAX })}`).then(({ items }) => {
+    api("GET", `${path}?${new URLSearchParams({ subject: key, limit: HISTORY_MAX, ...query })}`).then(({ items }) => {
       const rows = rowsOf(items).map((row) => ({ cells: [moment(row.time), shortName(row), row.state ?? row.event, detail(row)], title: row.subject }));
       if (rows.length) place.replaceWith(plainTable(name, ["Time", "Endpoint", "Event", "Detail"], rows));
       else place.replaceChildren(`No ${path}.`);

@@ -80,9 +80,10 @@ export class HistoryTable extends ApiTable {
   describe(searched) {
     this.note.hidden = !searched;
     if (!searched) return;
-    const { kind, name, known, owned_since: since, has_earlier: hasEarlier } = searched;
+    const { kind, name, known, owned_since: since, has_earlier: hasEarlier, before_owner: isBeforeOwner } = searched;
     const [text, link] = this.note.children;
-    const meaning = `Searched for the ${kind === "text" ? "name" : kind} ${name}${since ? `, from ${moment(since)} on` : ""}.`;
+    const meaning = `Searched for the ${kind === "text" ? "name" : kind} ${name}${since ? `, from ${moment(since)} on` : ""}.`
+      + (isBeforeOwner ? " This period ends before its present owner was created, so any lines are a former owner's." : "");
     setText(text, known ? meaning : `No tenant, user or device is called ${name}, and the history has nothing with that name.`);
     setText(link, hasEarlier ? "Show what came before its present owner" : "");
     setLink(link, hasEarlier && linkTo(this.view.id, { ...this.query, until: since }));

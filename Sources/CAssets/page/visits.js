@@ -59,7 +59,7 @@ export const visitTables = {
   connected: new HistoryTable($("connected"), "visits", "Who is connected now", [visitor, endpoint, address, time("Since"), duration, node],
     "No user, login or token is connected.", { fixedQuery: { open: true }, needsAdmin: true }),
   visits: new VisitTable($("visits"), "visits", "Who has been connected", [time("Start"), state, visitor, endpoint, address, duration, node],
-    "No user, login or token has visited yet.", { needsAdmin: true }),
+    "No user, login or token has visited yet.", { fixedQuery: { refused: true }, needsAdmin: true }),
 };
 
 /** Links to the past of a user, tenant or device, for its dialog. */

@@ -78,25 +78,32 @@ enum EventsCommand {
         var reader = try HistoryReader(command, of: "visits")
         let format = command.format
         let limit = reader.limit ?? .max
+        let hasStates = format == .table || format == .csv
         var spool = RowSpool()
         var rows = VisitRows(until: reader.until?.time.milliseconds)
         func add(_ row: VisitRows.Row) { spool.add(format == .table ? EventTable.aliased(row.json) : row.json, at: row.start) }
         func take(_ item: JSONValue) -> Bool {
             guard spool.count + rows.waitingCount < limit || rows.awaits(item) else { return false }
-            if format == .table || format == .csv { rows.take(item).forEach(add) } else { add((VisitRows.time(of: item), item)) }
+            if hasStates { rows.take(item).forEach(add) } else { add((VisitRows.time(of: item), item)) }
             return true
         }
 
         // A visit that ends while the pages are read gets its end line on a page that has passed. So these come first.
         var unended: [String: JSONValue] = [:]
+        // Without a state beside it, a refusal would look like access.
+        var query = isOpen ? [("open", "true")] : hasStates ? [("refused", "true")] : []
         if !isOpen {
-            // If this fails, the next request tells why.
-            try? reader.read([("open", "true"), ("idle", "true")]) { item in
-                unended[item.text("id")] = item
-                return unended.count < limit
+            do throws(CommandFailure) {
+                try reader.read(query + [("open", "true"), ("idle", "true")]) { item in
+                    unended[item.text("id")] = item
+                    return unended.count < limit
+                }
+            } catch {
+                // A server of 0.12.0 has neither parameter. After any other failure, the next request tells why.
+                if error.message.contains("is unknown; the parameters are") { query = [] }
             }
         }
-        try reader.read(isOpen ? [("open", "true")] : []) { item in
+        try reader.read(query) { item in
             let earlier = unended.removeValue(forKey: item.text("id"))
             return take(item["open_seconds"] == nil ? earlier ?? item : item)
         }

@@ -101,6 +101,9 @@ struct HistoryReader {
     /// Says what the list leaves out.
     func conclude() {
         if isCut { Output.complain("There are earlier \(noun). To see them, raise --limit.\n") }
+        if searched?.isBeforeOwner == true {
+            Output.complain("This period ends before the name's present owner was created. Any \(noun) in it are a former owner's.\n")
+        }
         if searched?.hasEarlier == true, let start = searched?.ownedSince {
             Output.complain("This name has \(noun) from before its present owner. To see them, add --until \(start.text).\n")
         }

@@ -13,6 +13,7 @@ struct EventQuestion: Document, Sendable {
     var end = "g"
     var limit = 100
     var showsChanges = false
+    var hidesRefusals = false
     /// The device or endpoint that the subject is an alias of.
     var realName: String?
     var isOldestFirst = false
@@ -36,6 +37,7 @@ struct EventQuestion: Document, Sendable {
         fields.map("end", &end)
         fields.map("limit", &limit)
         fields.map("changes", &showsChanges)
+        fields.map("no_refusals", &hidesRefusals)
         fields.optional("real_name", &realName)
         fields.map("oldest_first", &isOldestFirst)
         fields.map("open", &isOpen)
@@ -66,9 +68,7 @@ struct EventSearch: Sendable {
 
     mutating func scan(_ events: EventLines) {
         for line in events.lines.reversed() {
-            guard filter.matches(share: line.share, subject: line.subject, in: events) else { continue }
-            let id = events.text(line.id)
-            guard needs(id...id), found[id] == nil, isWanted(line, in: events), events.isWhole(line) else { continue }
+            guard let id = id(ifMatching: line, in: events), found[id] == nil, events.isWhole(line) else { continue }
             found[id] = Array(events.stored(line))
             if found.count >= 2 * question.limit { narrow() }
         }
@@ -76,7 +76,15 @@ struct EventSearch: Sendable {
         if found.count > question.limit { narrow() }
     }
 
+    /// Judges one line, without its checksum.
+    func id(ifMatching line: EventLines.Line, in events: EventLines) -> String? {
+        guard filter.matches(share: line.share, subject: line.subject, in: events) else { return nil }
+        let id = events.text(line.id)
+        return id >= question.first && id < question.end && isWanted(line, in: events) ? id : nil
+    }
+
     private func isWanted(_ line: EventLines.Line, in events: EventLines) -> Bool {
+        if question.hidesRefusals, events.bytes[line.share].starts(with: EventShare.refusal) { return false }
         if !question.showsChanges, events.json(line)?.text("event") == EventDocument.Kind.changed.rawValue { return false }
         guard let limit = question.startedBefore, let time = events.milliseconds(line), time >= limit else { return true }
         // A visit's length is rounded, so it may have started half a second earlier.

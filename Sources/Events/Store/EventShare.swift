@@ -1,5 +1,6 @@
 // Divides the room for events among their owners. Pure.
 
+import PikoControl
 import PikoNodeState
 import PikoServerSettings
 
@@ -14,17 +15,26 @@ enum EventShare {
 
         var isUser: Bool { kind == "user" }
 
+        /// A token without a holder is named by its ID, and a backend may make one for each request.
+        var isHolderless: Bool { kind == "token" && name.utf8.first == UInt8(ascii: "#") }
+
+        /// The same for all holderless tokens, so that they count as one visitor.
+        var person: String { isHolderless ? "#*" : name }
+
         /// Groups get equal room. A tenant can invent holders and addresses, so its tokens are one group, and its logins another.
+        /// Its holderless tokens are a third.
         var group: String {
             if kind.isEmpty { return owner }
             if isUser { return "\(kind) \(name)" }
-            return "\(owner.hasSuffix("/") ? owner : ofOperator) \(kind)"
+            return "\(owner.hasSuffix("/") ? owner : ofOperator) \(kind)" + (isHolderless ? " #" : "")
         }
     }
 
     static let audit = NodeFiles.auditShare
     static let nodes = "!nodes"
     static let ofOperator = "!operator"
+    /// How the share of a refusal starts.
+    static let refusal = Array("* \(VisitReport.refusedPrefix)".utf8)
 
     static func name(of owner: OwnerName) -> String {
         switch owner {

@@ -68,7 +68,7 @@ struct OpenVisits {
 
     private static func accounts(of key: VisitKey) -> (group: String, person: Int) {
         let parts = EventShare.parts(of: key.share)
-        return (parts.group, [parts.group, parts.name].hashValue)
+        return (parts.group, [parts.group, parts.person].hashValue)
     }
 
     mutating func insert(_ key: VisitKey, _ times: Times) {

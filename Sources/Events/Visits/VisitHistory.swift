@@ -81,9 +81,17 @@ final class VisitHistory {
     func take(_ reports: [VisitReport]) {
         let now = UnixTime.now
         var lines: [UInt8] = []
-        for report in reports { lines += open.note(report, at: now) ?? [] }
+        for report in reports { lines += open.note(withoutInventedName(report), at: now) ?? [] }
         if !lines.isEmpty { hasUnsavedVisit = true }
         keep(lines)
+    }
+
+    /// A refused user can ask for any name, and must not write it into a stranger's history.
+    private func withoutInventedName(_ report: VisitReport) -> VisitReport {
+        guard report.visitor.hasPrefix(VisitReport.refusedPrefix), !parts.hasAgent(of: report.endpoint) else { return report }
+        var unnamed = VisitReport(visitor: report.visitor, endpoint: VisitKey.merged, address: report.address)
+        (unnamed.first, unnamed.last) = (report.first, report.last)
+        return unnamed
     }
 
     private func step() {

@@ -14,7 +14,7 @@ import PikoText
 struct VisitKey: Hashable, Sendable {
     let bytes: [UInt8]
 
-    private static let merged = "*"
+    static let merged = "*"
 
     init(bytes: [UInt8]) { self.bytes = bytes }
 
@@ -37,7 +37,7 @@ struct VisitKey: Hashable, Sendable {
 
     var share: String { text(fields.share) }
 
-    var isRefused: Bool { bytes.starts(with: "\(Self.merged) \(VisitReport.refusedPrefix)".utf8) }
+    var isRefused: Bool { bytes.starts(with: EventShare.refusal) }
 
     private func text(_ range: Range<Int>) -> String { String(decoding: bytes[range], as: UTF8.self) }
 
@@ -46,7 +46,7 @@ struct VisitKey: Hashable, Sendable {
     func merging(withOthers: Bool) -> VisitKey {
         let parts = EventShare.parts(of: share)
         let tenant = parts.owner.hasSuffix("/") ? parts.owner : nil
-        let name = withOthers && !parts.isUser ? Self.merged : parts.name
+        let name = withOthers && !parts.isUser && !parts.isHolderless ? Self.merged : parts.person
         let share = "\(tenant ?? Self.merged) \(parts.kind) \(name)"
         return VisitKey(share: share, endpoint: (tenant ?? "") + Self.merged, address: Self.merged)
     }

@@ -26,6 +26,7 @@ struct VisitOperations: OperationSource {
             HistoryRequest.parameters(subject: "A tenant, user, fleet, device, endpoint, login address or token holder.") + [
                 Parameter("open", Bool.self, "List only who is connected now."),
                 Parameter("idle", Bool.self, "With open: list every visit that has no disconnected item yet."),
+                Parameter("refused", Bool.self, "Also list the attempts of users without reach, under the visitor refused NAME."),
             ]
         return [
             Operation(
@@ -39,7 +40,7 @@ struct VisitOperations: OperationSource {
         let includesIdle = try HistoryRequest.flag("idle", in: call.query)
         if includesIdle, !isOpen { throw Refusal(field: "idle", "needs open=true") }
         let lines: HistoryRequest.Lines = includesIdle ? .unendedVisits : isOpen ? .openVisits : .visits
-        HistoryQuery.run(try HistoryRequest(call, for: lines, others: ["open", "idle"]), resolver, for: call) { result in
+        HistoryQuery.run(try HistoryRequest(call, for: lines, others: ["open", "idle", "refused"]), resolver, for: call) { result in
             let aliases = resolver.parts.aliases
             var page = VisitPage()
             page.items = result.lines.lines.compactMap { result.lines.visit($0, showsLength: lines == .openVisits) }

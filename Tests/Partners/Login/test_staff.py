@@ -177,4 +177,4 @@ def test_staff_from_the_invite_to_the_audit(vendor, glewlwyd, chromium, sshd, se
     assert (visit["visitor"], visit["alias"], visit["node"]) == ("user alice", "acme/berlin-1-ssh", first.id)
     # A worker reports a visit every five seconds.
     assert visit["seconds"] >= ended_at - opened_at - 6
-    assert not [row for row in visits(second, "gamma", "--visits") if row["visitor"] not in ("token backend", "refused alice")]
+    assert not [row for row in visits(second, "gamma", "--visits") if row["visitor"] != "token backend"]

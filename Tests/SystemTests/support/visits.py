@@ -123,21 +123,21 @@ def encoded(data: bytes) -> bytes:
     return base64.urlsafe_b64encode(data).rstrip(b"=")
 
 
-def requests_of(tenant: str, numbers: range) -> Iterator[bytes]:
+def requests_of(tenant: str, numbers: range, claim: str) -> Iterator[bytes]:
     """A JWT library would take longer than the server."""
     header = encoded(b'{"alg":"HS256"}')
     expiry = int(time.time()) + 3_600
     start = f"GET /bytes/1 HTTP/1.1\r\nHost: web.localhost\r\nx-piko-tenant-id: {tenant}\r\nx-piko-authorization: Bearer ".encode()
     for number in numbers:
-        signed = header + b"." + encoded(f'{{"sub":"holder-{number:06}@example.com","exp":{expiry}}}'.encode())
+        signed = header + b"." + encoded(f'{{"{claim}":"holder-{number:06}@example.com","exp":{expiry}}}'.encode())
         yield start + signed + b"." + encoded(hmac.digest(SECRET.encode(), signed, "sha256")) + b"\r\n\r\n"
 
 
-def invent_holders(node: Any, tenant: str, count: int) -> None:
+def invent_holders(node: Any, tenant: str, count: int, claim: str = "sub") -> None:
     """Each of them visits the tenant's endpoint web once."""
 
     def visit(first: int) -> None:
-        requests = list(requests_of(tenant, range(first, count, CONNECTIONS)))
+        requests = list(requests_of(tenant, range(first, count, CONNECTIONS), claim))
         with Connection(node.address, DEADLINE) as client:
             for start in range(0, len(requests), PIPELINED):
                 batch = requests[start : start + PIPELINED]
