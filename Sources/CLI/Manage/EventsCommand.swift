@@ -5,6 +5,7 @@ import PikoDocuments
 import PikoHelperJobs
 import PikoHelpers
 import PikoJSON
+import PikoText
 import PikoWire
 
 enum EventsCommand {
