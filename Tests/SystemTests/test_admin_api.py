@@ -55,6 +55,8 @@ def operations(api):
         body = {"note": "new"} if method in ("PUT", "PATCH") else None
         if (method, path) == ("PUT", "devices/{name}/alias"):
             body = {"alias": "berlin"}
+        if path == "users/{name}/reach":
+            body = {"reach": ["*/ssh"], "expires_in": 3_600}
         if (method, path) == ("POST", "revocations"):
             body = {"jti": "x", "tenant": "*"}
         if method in ("POST", "PUT") and path.startswith("rules"):
