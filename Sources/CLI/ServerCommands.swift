@@ -11,6 +11,7 @@ enum ServerCommands {
             ClusterCommands.inviteNode.listed(under: .setUp),
             JoinCommand.spec.listed(under: .setUp),
             ApplyCommand.spec.listed(under: .operate),
+            ExportCommand.spec.listed(under: .operate),
             ClusterCommands.newKeys.listed(under: .rare),
             ClusterCommands.recordsKey.listed(under: .rare),
             AdminKeyCommands.ui.listed(under: .access),

@@ -23,8 +23,9 @@ public struct APICall: Equatable, Sendable {
     }
 
     public static let root = "/api/v1/"
-    /// A whole call fits into one tagged field, and into one line of the control socket.
+    /// A call with such a body fits into one tagged field. A longer one travels in parts.
     public static let bodyBytesMax = 49_152
+    private static let settingsTargets = [root + "settings", root + "settings/dry-run"]
     private static let headBytesMax = 8_192
 
     public var method: String
@@ -37,6 +38,9 @@ public struct APICall: Equatable, Sendable {
     /// The client's address.
     public var client = ""
     public var body: [UInt8] = []
+    /// For a part: where its bytes begin in the whole body.
+    public var offset = 0
+    public var hasMore = false
 
     public init(method: String, target: String) { (self.method, self.target) = (method, target) }
 
@@ -45,7 +49,12 @@ public struct APICall: Equatable, Sendable {
         (method, target, client, self.body) = (head.text("method"), head.text("target"), head.text("client"), body)
         (key, ifMatch, ifNoneMatch) = (head["key"]?.string, head["if_match"]?.string, head["if_none_match"]?.string)
         role = min(Role(rawValue: Int(head.number("standing"))) ?? .stranger, .reader)
+        offset = Int(head.number("offset"))
+        hasMore = head["more"] == .bool(true)
     }
+
+    /// Only the shared settings can be longer than `bodyBytesMax`.
+    public var bodyLimit: Int { Self.settingsTargets.contains(target) ? JSONValue.bytesMax : Self.bodyBytesMax }
 
     public var isHeadTooLarge: Bool { head.documentBytes.count > Self.headBytesMax }
 
@@ -53,11 +62,23 @@ public struct APICall: Equatable, Sendable {
         JSONValue(fields: [
             "method": .string(method), "target": .string(target), "standing": .count(role.rawValue), "key": .text(key),
             "if_match": .text(ifMatch), "if_none_match": .text(ifNoneMatch), "client": .string(client),
+            "offset": offset > 0 ? .count(offset) : nil, "more": hasMore ? .bool(true) : nil,
         ])
     }
 
+    func packets(number: UInt64) -> [ControlPacket] {
+        if body.count <= Self.bodyBytesMax { return [packet(number: number)] }
+        return stride(from: 0, to: body.count, by: Self.bodyBytesMax).map { start in
+            var part = self
+            part.offset = start
+            part.body = Array(body[start...].prefix(Self.bodyBytesMax))
+            part.hasMore = start + part.body.count < body.count
+            return part.packet(number: number)
+        }
+    }
+
     /// A line of JSON, then the body.
-    func packet(number: UInt64) -> ControlPacket {
+    private func packet(number: UInt64) -> ControlPacket {
         var fields = ControlFields()
         fields.set(.api, bytes: head.updating(fields: ["number": JSONValue(unsigned: number)]).documentBytes + [0x0A] + body)
         return ControlPacket(.apiCall, fields)

@@ -98,7 +98,7 @@ extension FeatureRequest {
         case .portLoan(let loan): [loan.packet]
         case .offers(let lines): ControlFields.pages(.offers, lines: lines.map(\.text)).map { ControlPacket(.offers, $0) }
         case .login(let question): [ControlPacket(.login, ControlFields(.login, line: question.text))]
-        case .api(let request, let call): [call.packet(number: request)]
+        case .api(let request, let call): call.packets(number: request)
         case .visits(let reports): ControlFields.pages(.visits, lines: reports.map(\.line)).map { ControlPacket(.users, $0) }
         case .inventory(let updates):
             ControlFields.pages(.inventory, lines: updates.map(\.text)).map {

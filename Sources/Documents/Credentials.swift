@@ -76,7 +76,7 @@ package struct AdminKeyRequest: RequestDocument {
 
     package mutating func map(_ fields: inout Fields) {
         lifetime.map(&fields)
-        fields.optional("deploy", &mayDeploy, "Whether the key may also give orders to devices.")
+        fields.optional("deploy", &mayDeploy, "Whether the key may also apply routes, ports and rules, and give orders to devices.")
     }
 }
 

@@ -78,6 +78,7 @@ package struct TenantSummary: ChangeAnswer {
     package var settings: TenantSettings?
     package var reachedBy: [ReachDocument]?
     package var omitted: [String]?
+    package var unguarded: [String]?
     package var receipt = Receipt()
 
     package static let schemaName = "Tenant"
@@ -96,9 +97,10 @@ package struct TenantSummary: ChangeAnswer {
         fields.map("note", &note)
         fields.map("created", &created)
         fields.map("revision", &revision, "The ETag without its quotes.")
-        fields.optional("settings", &settings, "With masked secrets. Only for admin keys, and not in lists.")
+        fields.optional("settings", &settings, "With masked secrets. Only for admin keys, and in lists only on request.")
         fields.optional("reached_by", &reachedBy, "The users who may reach it now, if any. Only from getTenant, and at most 1000 items.")
         fields.optional("omitted", &omitted, "Only in a dry run: the guards that would go because the settings leave them out.")
+        fields.optional("unguarded", &unguarded, "Only in a dry run: the endpoint patterns that would lose a guard, connected or not.")
         receipt.map(&fields)
     }
 }

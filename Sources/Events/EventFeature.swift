@@ -65,13 +65,13 @@ package final class EventFeature: NodeFeature, OperationSource {
 
     /// `findDevices` gives the keys of the devices with a name or alias.
     package init(
-        _ parts: any FeatureParts, owners: any FeatureOwners, traffic: TrafficRegion?, inquiries: Inquiries,
+        _ parts: any FeatureParts, owners: any FeatureOwners, claims: any FeatureClaims, traffic: TrafficRegion?, inquiries: Inquiries,
         findDevices: @escaping (_ name: String, _ done: @escaping ([String]) -> Void) -> Void
     ) {
         self.parts = parts
         resolver = SubjectResolver(parts: parts, owners: owners, findDevices: findDevices)
         conditions = ConditionTable()
-        facts = NodeEndpointDirectory(parts, owners: owners)
+        facts = NodeEndpointDirectory(parts, owners: owners, claims: claims)
         store = EventStore(.events, in: parts.state)
         visits = VisitHistory(parts, events: store)
         peers = EventExchange(parts, conditions: conditions)

@@ -84,6 +84,8 @@ package protocol FeatureRoutes: AnyObject {
 package protocol FeatureClaims: AnyObject {
     /// The hosts that the agents of this node have claimed, each with the token that holds it.
     var localHosts: [(host: String, endpoint: String, token: UInt64)] { get }
+    /// The endpoints that hold a host, at any node and even while they are offline. It looks at every claim.
+    var endpointsWithHosts: Set<String> { get }
     func isClaimedLocally(host: String) -> Bool
     func isHTTP(endpoint: String) -> Bool
 }

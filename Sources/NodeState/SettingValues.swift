@@ -150,12 +150,11 @@ package struct SettingValues: Equatable, Sendable {
     }
 
     /// The keys and sections for which the file says `null`.
-    package static func nulls(in file: ConfigFile) -> [String] {
+    package static func nulls(in root: YAMLNode) -> [String] {
         func nulls(_ node: YAMLNode, _ path: [String]) -> [String] {
             if case .map(let entries) = node.content { return entries.flatMap { nulls($0.value, path + [$0.key]) } }
             return node.isWrittenNull ? [path.joined(separator: ".")] : []
         }
-        let bytes = file.normalised.bytes
-        return (try? YAML.read(bytes.span, limits: file.limits)).map { nulls($0, []) } ?? []
+        return nulls(root, [])
     }
 }

@@ -15,6 +15,9 @@ package struct SettingsBundle: Equatable, Sendable {
     package private(set) var files: [String: [UInt8]] = [:]
 
     static let folderName = "files"
+    /// A mask in place of a file's name travels as a file with these contents.
+    package static let maskContents = Array(SettingValues.mask.utf8)
+    static let maskPath = path(of: maskContents)
     private static let fileBytesMax = 1 << 20
 
     package init() {}

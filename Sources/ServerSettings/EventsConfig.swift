@@ -29,7 +29,7 @@ public struct EventsConfig: Equatable, Sendable {
     /// A warning for the operator who sets or tests the webhook. Only a server with a domain has users.
     public func warningAboutUsers(domain: String) -> String? {
         guard isEnabled, !includesUsers, !domain.isEmpty else { return nil }
-        return "users' endpoints send no messages, because laptops sleep; to watch them too, apply events.users: true"
+        return "users' endpoints send no messages unless a route or a claimed host leads to them; to watch all, apply events.users: true"
     }
 
     /// The bytes that sign a message. Nil unless the secret has the form that Standard Webhooks specifies.
@@ -44,7 +44,7 @@ public struct EventsConfig: Equatable, Sendable {
             "url", \.url, placeholder: "URL", isSecret: true,
             "A webhook that gets outages and problems that have lasted a minute, and their ends (docs/events.md)."),
         Setting("secret", \.secret, placeholder: "SECRET", isSecret: true, "Signs the messages: whsec_ and 24 to 64 bytes in Base64."),
-        Setting("users", \.includesUsers, "Also send messages about the outages of invited users' shares."),
+        Setting("users", \.includesUsers, "Also send messages about users' shares to which no route or claimed host leads."),
         Setting(
             "ignore", list: \.ignored, placeholder: "PATTERN", check: VisitorRule.pattern,
             "Endpoints that send no message, such as acme/ci-*. The history keeps their events."),

@@ -63,9 +63,9 @@ final class Node {
     private lazy var leases = ClaimKeeper(
         parts, lifecycle: lifecycle, registry: registry, owners: ownerTable, counters: counters, cluster: currentCluster)
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
-    private lazy var events: EventFeature = .init(featureParts, owners: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries) {
-        [unowned self] in fleet.findDevices(called: $0, $1)
-    }
+    private lazy var events: EventFeature = .init(
+        featureParts, owners: ownerTable, claims: leases, traffic: traffic?.endpoints, inquiries: inquiries
+    ) { [unowned self] in fleet.findDevices(called: $0, $1) }
     private lazy var historyWait: HistoryWait = .init(loop) { [unowned self] in events.isBeingFetched }
     private lazy var owners = OwnerService(
         parts, lifecycle: lifecycle, registry: registry, table: ownerTable, keys: inviteKeys, presence: presence, claimKeeper: leases,
@@ -159,7 +159,8 @@ final class Node {
             ApplyOperations(
                 parts: parts, editor: editor, shared: sharedSettings, ledger: ledger, tenants: self.tenants, reporter: reporter,
                 registry: registry, owners: owners),
-            tenants, TenantImportOperations(parts: parts, lifecycle: lifecycle, store: self.tenants, owners: owners),
+            ExportOperation(editor: editor, shared: sharedSettings), tenants,
+            TenantImportOperations(parts: parts, lifecycle: lifecycle, store: self.tenants, owners: owners),
             RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents, tokens: tokens),
             NodeOperations(
                 lifecycle: lifecycle, readiness: readiness, reloader: reloader, upgrader: upgrader, disconnects: disconnects,

@@ -53,6 +53,12 @@ private final class MemoryNode: RecordKeeping, UserStore {
         write(try change.records(for: user) + [OwnerRecords.create(user)], done: done)
     }
 
+    func add(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal) {
+        try self.change(name, change, done)
+    }
+
+    func check(_ name: String, _ change: UserChange) {}
+
     func reset(_ order: InviteOrder, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {
         throw Refusal(.conflict, "this store keeps no invites")
     }

@@ -61,6 +61,10 @@ def operations(api):
             body = {"require_token": True} | ({"match": "mine"} if method == "POST" else {})
         if path == "orders":
             body = {"order": {"action": "diagnose"}}
+        if method == "POST" and path.startswith("settings"):
+            body = {"settings": {"version": 1, "values": {}}}
+        if "/define" in path:
+            body = {"note": "new"}
         query = "?url=https://mine.localhost/" if path == "explain" else ""
         yield method, path.format(name="mine") + query, body
 
@@ -102,13 +106,14 @@ def test_who_may_do_what_on_every_route(request, port):
     before, routes = stored(admin), list(operations(admin))
     for who, (credential, (read, change)) in table.items():
         for method, path, body in routes:
-            status = read if method == "GET" and path not in ("admin-keys", "visits") else change
+            status = read if method == "GET" and path not in ("admin-keys", "visits", "settings") else change
             answer = Api(admin.address, credential).send(method, path, body)
             assert answer.status in ((status,) if status else success(path)), (who, method, path, answer)
             assert b'"settings"' not in answer.body
     assert stored(admin) == before
     for method, path, body in routes:
-        assert admin.send(method, path, body).status in ((403,) if path.startswith(("admin-keys", "orders")) else success(path)), (method, path)
+        needs_more = path.startswith(("admin-keys", "orders")) or (method == "POST" and path.startswith("settings"))
+        assert admin.send(method, path, body).status in ((403,) if needs_more else success(path)), (method, path)
     for method, path, body in routes:
         answer = node.ask(command="api", method=method, target=f"/api/v1/{path}", body=body or {})
         assert answer["status"] in success(path), (method, path, answer)

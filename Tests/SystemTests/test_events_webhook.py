@@ -165,3 +165,19 @@ def test_10_000_devices_vanish_together(gateway, nodes):
     gateway.receiver.stays_quiet(40)
     print([one["data"]["counts"] for one in gateway.receiver.messages])
     assert len(gateway.receiver.messages) <= 10
+
+
+def test_a_users_endpoint_alerts_if_a_route_or_a_host_leads_to_it(gateway):
+    (node,) = gateway.grow(1)
+    gateway.set_webhook()
+    invite = call(node, "PUT", "users/ada", {"hosts": ["ada.test"]})["invite"]["token"]
+    routes = [{"host": "shop.test", "endpoint_id": "ada-shop", "fallback": ["ada-west"]}]
+    succeeds("server", "apply", "-", *node.control, stdin=f"proxy.routes: {routes}")
+    shares = {"ada-laptop": [], "ada-shop": [], "ada-west": [], "ada-blog": ["--host", "ada.test"]}
+    for name, flags in shares.items():
+        agent = node.agent(gateway.program, invite, "http", name, gateway.service.port, *flags)
+        wait_event(node, name, "online")
+        agent.kill()
+    for name in list(shares)[1:]:
+        gateway.receiver.wait_about(name, ["offline"])
+    assert not gateway.receiver.about("ada-laptop")

@@ -18,6 +18,10 @@ struct APIClient {
         case port(StatusConfig)
     }
 
+    typealias Outcome = Result<JSONValue, Refusal>
+    /// A header's name and value.
+    private typealias Condition = (name: String, value: String)
+
     static let bodyBytesMax = 49_152
     static let remoteFlags =
         [
@@ -51,6 +55,8 @@ struct APIClient {
     /// `chosen`: a result of `ServerChoice`.
     init(to chosen: StatusConfig) { way = Self.way(to: chosen) }
 
+    init(atSocketOf config: ServerConfig) { way = .socket(config) }
+
     private static func way(to chosen: StatusConfig) -> Way {
         guard let socket = chosen.controlSocket else { return .port(chosen) }
         var server = ServerConfig()
@@ -81,6 +87,19 @@ struct APIClient {
         return answer.body
     }
 
+    /// A change of an object that has this revision, or that does not exist. The caller has checked the server's release.
+    func attempt(_ method: Method, _ path: String, _ body: JSONValue, revision: String?) throws(CommandFailure) -> Outcome {
+        guard body.documentBytes.count <= Self.bodyBytesMax else { return .failure(Refusal(.invalid, Self.tooLarge)) }
+        let answer = try sendPatiently(method, path, body, revision.map { ("If-Match", "\"\($0)\"") } ?? ("If-None-Match", "*"))
+        guard let kind = [Refusal.Kind.invalid, .unknown, .conflict, .outdated].first(where: { $0.rawValue == answer.status }) else {
+            return .success(try self.body(of: answer))
+        }
+        let error = ErrorDocument(answer.body)
+        var refusal = Refusal(kind, error.message)
+        refusal.field = error.field
+        return .failure(refusal)
+    }
+
     /// Nil if there is no such object.
     func find(_ path: String) throws(CommandFailure) -> JSONValue? {
         let answer = try send(.get, path, nil)
@@ -100,15 +119,24 @@ struct APIClient {
         }
     }
 
-    /// A node answers 503 before it has done anything, while it starts or is being upgraded.
+    private static let tooLarge = "the settings are larger than \(bodyBytesMax) bytes"
+
     private func send(_ method: Method, _ path: String, _ body: JSONValue?) throws(CommandFailure) -> (status: Int, body: JSONValue) {
-        guard body?.documentBytes.count ?? 0 <= Self.bodyBytesMax else {
-            throw CommandFailure("piko: the settings are larger than \(Self.bodyBytesMax) bytes")
+        // The shared settings have a limit of their own.
+        guard path.hasPrefix("settings") || body?.documentBytes.count ?? 0 <= Self.bodyBytesMax else {
+            throw CommandFailure("piko: \(Self.tooLarge)")
         }
         if method != .get, !isLocal { try checkRelease() }
+        return try sendPatiently(method, path, body, nil)
+    }
+
+    /// A node answers 503 before it has done anything, while it starts or is being upgraded.
+    private func sendPatiently(_ method: Method, _ path: String, _ body: JSONValue?, _ condition: Condition?) throws(CommandFailure)
+        -> (status: Int, body: JSONValue)
+    {
         let deadline = SystemClock.now + Questioner.timeMax
         while true {
-            let answer = try sendOnce(method, "/api/v1/" + path, body)
+            let answer = try sendOnce(method, "/api/v1/" + path, body, condition)
             guard answer.status == Refusal.Kind.tryAgain.rawValue, SystemClock.now < deadline else { return answer }
             usleep(200_000)
         }
@@ -124,14 +152,18 @@ struct APIClient {
         }
     }
 
-    private func sendOnce(_ method: Method, _ target: String, _ body: JSONValue?) throws(CommandFailure) -> (status: Int, body: JSONValue) {
+    private func sendOnce(_ method: Method, _ target: String, _ body: JSONValue?, _ condition: Condition?) throws(CommandFailure)
+        -> (status: Int, body: JSONValue)
+    {
         switch way {
         case .socket(let config):
             let request = JSONValue(fields: ["method": .string("\(method.name)"), "target": .string(target), "body": body])
-            let answer = try ControlCommand.answer("api", config, request.allMembers)
+            let conditions = condition.map { [JSONMember($0.name.lowercased().replacing("-", with: "_"), .string($0.value))] } ?? []
+            let answer = try ControlCommand.answer("api", config, request.allMembers + conditions)
             return (Int(answer.number("status")), answer["body"] ?? .null)
         case .port(let config):
-            let fields = ["Content-Type: application/json"] + (config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"])
+            var fields = ["Content-Type: application/json"] + (config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"])
+            if let condition { fields.append("\(condition.name): \(condition.value)") }
             let url = config.url
             let request = ClientRequest(method, url.pathPrefix + target, host: url.authority, fields: fields, body: body?.documentBytes)
             do throws(CommandFailure) {

@@ -18,7 +18,7 @@ enum AdminKeyCommands {
         arguments: [ArgumentSpec(name: "NAME", help: "The key's holder, for the audit log.", isOptional: true)],
         flags: [
             FlagSpec(name: "revoke", placeholder: "BOOL", isTruth: true, help: "Revoke all keys with this name, or the key with this ID."),
-            FlagSpec(name: "deploy", placeholder: "BOOL", isTruth: true, help: "The key may also give orders to devices."),
+            FlagSpec(name: "deploy", placeholder: "BOOL", isTruth: true, help: "The key may also run apply, and give orders to devices."),
             ManageCommand.expires("key", "0"),
         ], isLocal: true, ExampleSpec("piko server admin-key billing > billing.key", "Make a key for a program:"),
         ExampleSpec("piko server admin-key --revoke billing", "Revoke it:"))

@@ -60,6 +60,7 @@ struct ManageCommand {
         switch invocation.path.dropLast().last {
         case _ where command.verb == "explain": return try RuleCommands.explain(command)
         case _ where command.verb == "events": return try EventsCommand.run(command)
+        case "server" where command.verb == "export": return try ExportCommand.run(command)
         case "rules": return try RuleCommands.run(command)
         case "fleet": return try FleetCommands.run(command)
         case "token": return try TokenRevocation.run(command)

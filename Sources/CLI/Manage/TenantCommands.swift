@@ -176,7 +176,7 @@ enum TenantCommands {
         return json(root)
     }
 
-    private static func json(_ node: YAMLNode, at path: String = "") -> JSONValue {
+    static func json(_ node: YAMLNode, at path: String = "") -> JSONValue {
         // The output of `piko tenants show` has the keys one level down.
         let path = path == "settings" ? "" : path
         return switch node.content {

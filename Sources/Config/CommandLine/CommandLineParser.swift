@@ -198,7 +198,8 @@ private struct Words {
             flagsEnded = true
             return
         }
-        if arguments.count > command.arguments.count && !wantsHelp { throw tooManyArguments() }
+        let repeats = command.arguments.last?.name.hasSuffix("...") == true
+        if arguments.count > command.arguments.count && !repeats && !wantsHelp { throw tooManyArguments() }
     }
 
     private func tooManyArguments() -> CommandLineError {

@@ -238,12 +238,14 @@ extension Configuration {
     mutating func apply(
         _ file: ConfigFile, home: HomeFolder, keepsPlaceholders: Bool = false, nullRemoves: Bool = false
     ) throws(ConfigError) -> FileFindings {
-        let root: YAMLNode
+        var root: YAMLNode
         do throws(YAMLError) {
             root = try YAML.read(file.bytes.span, variables: file.variables, limits: file.limits)
         } catch {
             throw ConfigError("\(file.name):\(error)")
         }
+        // A file for `apply` may also have owners, which are no settings.
+        if nullRemoves, case .map(let entries) = root.content { root.content = .map(entries.filter { !["tenants", "users"].contains($0.key) }) }
         var decoder = ConfigDecoder(schema: Self.schema, fileName: file.name, home: home)
         decoder.keepsPlaceholders = keepsPlaceholders
         try decoder.decode(root, into: &self)

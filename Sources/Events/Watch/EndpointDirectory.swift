@@ -1,8 +1,10 @@
 // What the watches need to know about an endpoint: its agents and its owner.
 
+import PikoBase
 import PikoControl
 import PikoFeatureSeam
 import PikoOwners
+import PikoReactor
 import PikoServerSettings
 
 /// Where an endpoint's agents are.
@@ -29,6 +31,10 @@ protocol EndpointDirectory: AnyObject {
 final class NodeEndpointDirectory: EndpointDirectory {
     private let parts: any FeatureParts
     private let owners: any FeatureOwners
+    private let claims: any FeatureClaims
+    /// The endpoints of the operator's routes. Nil until someone asks after a change.
+    private var routed: Set<String>?
+    private var withHosts: (endpoints: Set<String>, time: Instant)?
     private var tenants: Set<String> = []
     private var suspended: Set<String> = []
     private var ignored = IgnoredEndpoints()
@@ -36,12 +42,14 @@ final class NodeEndpointDirectory: EndpointDirectory {
 
     private static let removedMax = 4_096
 
-    init(_ parts: any FeatureParts, owners: any FeatureOwners) {
+    init(_ parts: any FeatureParts, owners: any FeatureOwners, claims: any FeatureClaims) {
+        self.claims = claims
         self.parts = parts
         self.owners = owners
     }
 
     func configurationChanged() {
+        routed = nil
         ignored = IgnoredEndpoints(parts.config.events.ignored)
         let all = parts.config.upstream.tenants
         let before = exchange(&tenants, with: Set(all.map(\.id)))
@@ -79,7 +87,21 @@ final class NodeEndpointDirectory: EndpointDirectory {
 
     func isWatchedByWebhook(_ endpoint: String) -> Bool {
         guard lockout(of: endpoint) == nil, !isIgnored(endpoint) else { return false }
-        return user(of: endpoint) == nil || parts.config.events.includesUsers
+        return user(of: endpoint) == nil || parts.config.events.includesUsers || isRouted(endpoint) || hasHost(endpoint)
+    }
+
+    private func isRouted(_ endpoint: String) -> Bool {
+        let all = routed ?? Set(parts.config.proxy.routes.filter { !$0.plan.answers }.flatMap { [$0.endpointID] + $0.otherEndpoints })
+        routed = all
+        return all.contains(endpoint)
+    }
+
+    /// One review asks for many endpoints.
+    private func hasHost(_ endpoint: String) -> Bool {
+        if let withHosts, parts.loop.now - withHosts.time < .seconds(1) { return withHosts.endpoints.contains(endpoint) }
+        let all = claims.endpointsWithHosts
+        withHosts = (all, parts.loop.now)
+        return all.contains(endpoint)
     }
 
     func isIgnored(_ endpoint: String) -> Bool { ignored.contains(endpoint) }

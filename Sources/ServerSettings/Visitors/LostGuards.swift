@@ -105,7 +105,7 @@ public enum LostGuards {
         }
     }
 
-    private static func ofTenants(from old: [TenantConfig], to new: [TenantConfig]) -> [String] {
+    public static func ofTenants(from old: [TenantConfig], to new: [TenantConfig]) -> [String] {
         if new.isEmpty { return [] }
         let formers = Dictionary(old.map { ($0.id, $0) }) { first, _ in first }
         return new.flatMap { tenant -> [String] in

@@ -39,6 +39,7 @@ final class APIRouter: NodeFeature {
     private var runningForReaders = 0
     private var counts: [Outcome: UInt64] = [:]
     private var refusedKeys = WarningLimit()
+    private var longCalls = CallParts<WorkerProcess>()
 
     private static let runningMax = 64
 
@@ -76,8 +77,10 @@ final class APIRouter: NodeFeature {
     }
 
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
-        guard case .api(let number, let call) = request else { return }
-        if process.link.isBacklogged { return Report.busy.send(to: process.link, request: number) }
+        guard case .api(let number, let part) = request else { return }
+        let outcome = longCalls.add(part, number: number, from: process)
+        if outcome == .waiting { return }
+        guard case .whole(let call) = outcome, !process.link.isBacklogged else { return Report.busy.send(to: process.link, request: number) }
         serve(call, from: Caller(role: call.role, address: call.client)) { [weak process] reply in
             guard let process, process.isLinked else { return }
             var report = reply.report

@@ -26,13 +26,13 @@ extension Operation {
     /// The row of a change, and the row of its dry run. That has a path of its own, because a server might ignore a parameter and
     /// make the change.
     static func withDryRun<Input, Answer>(
-        _ id: String, _ route: (String) -> Route, _ path: String, audit action: String, parameters: [Parameter] = [],
-        _ summary: String, run: @escaping (Call<Input, Answer>, ChangeMode) throws -> Void
+        _ id: String, _ route: (String) -> Route, _ path: String, for role: APICall.Role = .admin, audit action: String,
+        parameters: [Parameter] = [], _ summary: String, run: @escaping (Call<Input, Answer>, ChangeMode) throws -> Void
     ) -> [Operation] {
         let trial = "Check \(id) and report whom it would let in or shut out. Nothing changes."
         return [
-            Operation(id, route(path), audit: action, parameters: parameters, summary) { try run($0, .write) },
-            Operation(id + "DryRun", route(path + "/dry-run"), for: .admin, parameters: parameters, trial) { try run($0, .dryRun) },
+            Operation(id, route(path), for: role, audit: action, parameters: parameters, summary) { try run($0, .write) },
+            Operation(id + "DryRun", route(path + "/dry-run"), for: role, parameters: parameters, trial) { try run($0, .dryRun) },
         ]
     }
 }

@@ -36,7 +36,7 @@ struct OperationTable {
                 return reply(noRoute(at: target))
             }
             var request = OperationRequest(caller: caller, name: target.segments.dropFirst().first ?? "", query: target.query)
-            if operation.request != NoInput.self { request.body = try Self.object(call.body) }
+            if operation.request != NoInput.self { request.body = try Self.object(call.body, bytesMax: call.bodyLimit) }
             if call.method != "GET" {
                 try refuseDryRunParameter(in: target, of: operation, method: call.method)
                 request.ifMatch = call.ifMatch
@@ -86,11 +86,11 @@ struct OperationTable {
         return reply
     }
 
-    private static func object(_ bytes: [UInt8]) throws(Refusal) -> JSONValue? {
+    private static func object(_ bytes: [UInt8], bytesMax: Int) throws(Refusal) -> JSONValue? {
         if bytes.isEmpty { return nil }
         let value: JSONValue
         do throws(JSONError) {
-            value = try JSONValue.parse(bytes.span, bytesMax: APICall.bodyBytesMax)
+            value = try JSONValue.parse(bytes.span, bytesMax: bytesMax)
         } catch {
             throw Refusal(.invalid, "the body is not valid JSON: \(error.reason) at byte \(error.offset)")
         }

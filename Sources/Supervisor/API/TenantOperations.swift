@@ -31,12 +31,15 @@ struct TenantOperations: OperationSource {
         /// All tenants after the change.
         var result: TenantSet
         var omitted: [String] = []
+        var unguarded: [String] = []
     }
+
+    private static var withSettings: Parameter { Parameter("settings", Bool.self, "Add each tenant's settings, for an admin key.") }
 
     var operations: [Operation] {
         [
             Operation(
-                "listTenants", .get("tenants"), parameters: ListQuery.parameters(TenantSummary.State.self),
+                "listTenants", .get("tenants"), parameters: ListQuery.parameters(TenantSummary.State.self) + [Self.withSettings],
                 "List the tenants.", run: list),
             Operation("getTenant", .get("tenants/{name}"), "Show a tenant.", run: show),
             Operation(
@@ -53,6 +56,9 @@ struct TenantOperations: OperationSource {
             + Operation.withDryRun(
                 "putTenant", Operation.Route.put, "tenants/{name}", audit: "tenant.put", parameters: [.ifMatch, .ifNoneMatch],
                 "Add a tenant, or replace its settings. Without a domain, the keys of a tenant's file adopt that tenant.", run: put)
+            + Operation.withDryRun(
+                "defineTenant", Operation.Route.post, "tenants/{name}/define", audit: "tenant.put", parameters: [.ifMatch, .ifNoneMatch],
+                "Like putTenant, but it never brings back a removed tenant or a former secret, and lifts no suspension.", run: define)
             + Operation.withDryRun(
                 "changeTenant", Operation.Route.patch, "tenants/{name}", audit: "tenant.change", parameters: [.ifMatch],
                 "Change, suspend or resume a tenant. The body is a JSON merge patch, so null removes a key.", run: patch)
@@ -103,7 +109,9 @@ struct TenantOperations: OperationSource {
         return document
     }
 
-    private func details(_ tenant: StoredTenant) -> TenantSummary {
+    private func details(_ tenant: StoredTenant) -> TenantSummary { details(tenant, online: online) }
+
+    private func details(_ tenant: StoredTenant, online: [String: Int]) -> TenantSummary {
         var document = document(tenant, online: online)
         document.settings = TenantSettings(TenantKeys.normalised(Self.maskedSettings(of: tenant)))
         return document
@@ -120,13 +128,17 @@ struct TenantOperations: OperationSource {
     }
 
     private func list(_ call: Call<NoInput, Page<TenantSummary>>) throws {
-        let query = try ListQuery(call.query, states: TenantSummary.State.words)
+        let query = try ListQuery(call.query, states: TenantSummary.State.words, others: ["settings"])
+        let showsSettings = call.query["settings"] == "true" && call.caller.role >= .admin
         let online = online
         let found = (fileTenants.map(Self.summary) + store.stored.all).filter {
             query.matches(
                 [$0.name, $0.note] + ($0.settings.json["domains"]?.allStrings ?? []), state: document($0, online: online).state.rawValue)
         }
-        call.reply(query.page(found, key: { "\($0.name)!\($0.id)" }, document: { document($0, online: online) }))
+        let page = query.page(found, key: { "\($0.name)!\($0.id)" }) { tenant in
+            showsSettings && !tenant.id.isEmpty ? details(tenant, online: online) : document(tenant, online: online)
+        }
+        call.reply(page)
     }
 
     private func show(_ call: Call<NoInput, TenantSummary>) throws {
@@ -177,10 +189,13 @@ struct TenantOperations: OperationSource {
                 + "on every node (piko token key makes a key), and reload")
     }
 
+    private func wasRemoved(_ name: String) -> Bool {
+        store.stored.hasEnded(name) || RemovedFiles(of: name, in: records.map).formerKeys != nil
+    }
+
     /// The operator's routes and header values were meant for the tenant that had the name before.
     private func refuseInheritance(_ name: String) throws(Refusal) {
-        guard store.stored.hasEnded(name) || RemovedFiles(of: name, in: records.map).formerKeys != nil else { return }
-        guard let reference = owners.named.references[.tenant(name)] else { return }
+        guard wasRemoved(name), let reference = owners.named.references[.tenant(name)] else { return }
         throw Refusal(
             .conflict, field: "name", "a removed tenant had the name \(name), and \(reference); remove that first, or choose another name")
     }
@@ -231,6 +246,24 @@ struct TenantOperations: OperationSource {
         try write(old ?? new, settings: settings, suspends: suspends, call, mode, isNew: old == nil)
     }
 
+    /// A pipeline repeats this call long after an operator has removed the tenant, or replaced a stolen secret.
+    private func define(_ call: Call<TenantSettings, TenantSummary>, _ mode: ChangeMode) throws {
+        let name = call.name
+        let settings = call.input.json
+        try refuseFile(name)
+        if settings["settings"] != nil { throw Refusal(field: "settings", "is unknown; write its keys one level up") }
+        if settings["suspended"] == .bool(false) { throw Refusal(field: "suspended", "can't be lifted here; use PATCH") }
+        if let old = stored(name).first {
+            if let key = old.settings.keyOfOtherSecret(in: settings) {
+                let advice = "delete it from your file, or change the stored one with piko tenants put \(name)"
+                throw Refusal(field: key, "differs from the stored secret, which may have been replaced after a theft; \(advice)")
+            }
+        } else if wasRemoved(name) {
+            throw Refusal(.conflict, field: "name", "\(name) was removed; delete it from your file, or run piko tenants put \(name)")
+        }
+        try put(call, mode)
+    }
+
     private func patch(_ call: Call<TenantChange, TenantSummary>, _ mode: ChangeMode) throws {
         let tenant = try changeable(call)
         let patch = call.input.json
@@ -263,6 +296,7 @@ struct TenantOperations: OperationSource {
         try Self.refuseOpenings(tenant, config, after: old, formerRules: former?.endpoints ?? [])
         try refuseMistakes(in: config, replacing: former, among: plan.result.config)
         if let former, patch == nil { plan.omitted = OmittedGuards.phrases(from: former, to: config) { Self.isNull($0, in: masked) } }
+        if let former { plan.unguarded = LostGuards.ofTenants(from: [former], to: [config]) }
         if isNew {
             plan.changes = [tenant.copy] + RemovedFiles(of: tenant.name, in: records.map).forgetting
         } else {
@@ -345,9 +379,11 @@ struct TenantOperations: OperationSource {
         if mode == .dryRun {
             if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
             let omitted = plan.omitted
+            let unguarded = plan.unguarded
             return reporter.compare(before, with: before.map.with(result)) { report in
                 var forecast = answer()
                 if !omitted.isEmpty { forecast.omitted = omitted }
+                if !unguarded.isEmpty { forecast.unguarded = unguarded }
                 call.reply(forecast.reporting(report, of: mode))
             }
         }

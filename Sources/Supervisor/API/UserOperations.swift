@@ -21,6 +21,10 @@ protocol UserStore {
     func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
     /// Ends all earlier invites.
     func reset(_ order: InviteOrder, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
+    /// Creates a user who has no invite yet.
+    func add(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
+    /// Throws what `change` would, or `add` for a missing user.
+    func check(_ name: String, _ change: UserChange) throws(Refusal)
     func change(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
     func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
 }
@@ -76,6 +80,9 @@ struct UserOperations: OperationSource {
                 "createSSHInvite", .post("users/{name}/ssh-invites"), for: .controlSocket, audit: Self.inviting,
                 "Make an invite for one endpoint, which an SSH key on this node will use.", run: afterFiles(inviteByKey)),
         ]
+            + Operation.withDryRun(
+                "defineUser", Operation.Route.post, "users/{name}/define", audit: "user.put", parameters: [.ifMatch, .ifNoneMatch],
+                "Like putUser, but it makes no invite, keeps the note, and never brings back a revoked or suspended user.", run: define)
     }
 
     // MARK: Reading
@@ -134,9 +141,8 @@ struct UserOperations: OperationSource {
     }
 
     private func put(_ call: Call<UserSettings, UserDocument>) throws {
-        var change = User.defaults.applying(call.input.change)
         let existing = store.user(named: call.name)
-        for limit in (existing?.limits ?? [:]).keys where change[limit] == nil { change[limit] = 0 }
+        let change = Self.whole(call.input.change, for: existing)
         try call.checkConditions(revision: existing?.revision)
         if let user = existing {
             if user.settings.applying(change) != user.settings { try call.requireBody() }
@@ -148,6 +154,44 @@ struct UserOperations: OperationSource {
             return try store.change(call.name, change) { reply(to: call, before: user, warnings: warnings, audit: entry, after: $0) }
         }
         try create(change, call)
+    }
+
+    /// The change that also resets what it does not name.
+    private static func whole(_ given: UserChange, for user: User?) -> UserChange {
+        var change = User.defaults.applying(given)
+        for limit in (user?.limits ?? [:]).keys where change[limit] == nil { change[limit] = 0 }
+        return change
+    }
+
+    private func define(_ call: Call<UserChange, UserDocument>, _ mode: ChangeMode) throws {
+        let existing = store.user(named: call.name)
+        try call.checkConditions(revision: existing?.revision)
+        if call.input.isSuspended == false { throw Refusal(field: "suspended", "can't be lifted here; use PATCH") }
+        if existing == nil, let text = revocation(of: call.name) { throw Refusal(.conflict, field: "name", text) }
+        let user = existing ?? User(id: 0, name: call.name, created: 0)
+        var change = Self.whole(call.input, for: existing)
+        change.note = call.input.note
+        if change.endpointsMax == user.endpointsMax { change.endpointsMax = nil }
+        let isChanged = try !change.records(for: user).isEmpty || existing == nil
+        if mode == .dryRun { return try forecast(change, call, isChanged: isChanged) }
+        if isChanged, existing != nil { try call.requireBody() }
+        let entry = isChanged ? AuditEntry(values: change.json) : nil
+        let done = { (outcome: WriteOutcome) in reply(to: call, before: existing, isChanged: isChanged, audit: entry, after: outcome) }
+        if existing == nil { try store.add(call.name, change, done) } else { try store.change(call.name, change, done) }
+    }
+
+    private func revocation(of name: String) -> String? {
+        guard store.hasRevokedUser(named: name) else { return nil }
+        return "\(name) was revoked; remove the name from your list, or run piko users invite \(name)"
+    }
+
+    /// The answer has the present settings.
+    private func forecast<Input>(_ change: UserChange, _ call: Call<Input, UserDocument>, isChanged: Bool) throws(Refusal) {
+        try store.check(call.name, change)
+        var answer = store.user(named: call.name).map { document($0, at: call.now) } ?? UserDocument()
+        answer.stored.name = call.name
+        answer.receipt.isChanged = isChanged
+        call.reply(answer)
     }
 
     private func create(_ change: UserChange, _ call: Call<UserSettings, UserDocument>, isChanged: Bool? = nil) throws {
@@ -166,18 +210,11 @@ struct UserOperations: OperationSource {
         if change.isSuspended != nil { throw Refusal(field: "suspended", "can't be set here; use PATCH") }
         if existing == nil {
             if let problem = User.problem(ofName: call.name, isNew: true) { throw Refusal(field: "name", problem) }
-            if store.hasRevokedUser(named: call.name) {
-                throw Refusal(.conflict, "\(call.name) was revoked; remove the name from your list, or run piko users invite \(call.name)")
-            }
+            if let text = revocation(of: call.name) { throw Refusal(.conflict, text) }
         }
         let user = existing ?? User(id: 0, name: call.name, created: 0)
         let isChanged = try !change.records(for: user).isEmpty || existing == nil
-        if mode == .dryRun {
-            var answer = existing.map { document($0, at: call.now) } ?? UserDocument()
-            answer.stored.name = call.name
-            answer.receipt.isChanged = isChanged
-            return call.reply(answer)
-        }
+        if mode == .dryRun { return try forecast(change, call, isChanged: isChanged) }
         if existing == nil { return try create(change, call, isChanged: true) }
         let warnings = removals(by: change, from: user, call)
         let entry = isChanged ? AuditEntry(values: change.json) : nil

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoControl
 import PikoDocuments
 import PikoFeatureSeam
 import PikoJSON
@@ -40,10 +41,25 @@ struct ApplyOperations: OperationSource {
     /// A dry run is a command of its own, because a server that ignored a field would apply the settings.
     var operations: [Operation] {
         [editor.operation("apply", apply), editor.operation("apply-plan", describe)]
+            + Operation.withDryRun(
+                "applySettings", Operation.Route.post, "settings", for: .deployer, audit: "settings.apply",
+                "Change the shared routes, ports and rules, for piko server apply. It needs a key made with --deploy.", run: serve)
+    }
+
+    private func serve(_ call: Call<ApplyRequest, ApplyAnswer>, _ mode: ChangeMode) {
+        func reply(_ outcome: JSONValue) {
+            let error = ErrorDocument(outcome).message
+            guard error.isEmpty else { return call.refuse(Refusal(.invalid, error)) }
+            let answer = ApplyAnswer(outcome)
+            call.send(Reply(outcome, status: answer.failure != nil && call.input.confirms(answer) ? 202 : 200))
+        }
+        editor.awaitTurn(for: call, reply: reply) { request, turn throws(ConfigError) in
+            if mode == .write { try apply(request, turn) } else { try describe(request, turn) }
+        }
     }
 
     private func describe(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        checkAtPeers(try plan(request), turn) { plan throws(ConfigError) in replyWithForecast(plan, turn) }
+        checkAtPeers(try plan(request, by: turn.caller), turn) { plan throws(ConfigError) in replyWithForecast(plan, turn) }
     }
 
     private func replyWithForecast(_ plan: Plan, _ turn: SettingsEditor.Turn) {
@@ -70,7 +86,7 @@ struct ApplyOperations: OperationSource {
     }
 
     private func apply(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        checkAtPeers(try plan(request), turn) { plan throws(ConfigError) in
+        checkAtPeers(try plan(request, by: turn.caller), turn) { plan throws(ConfigError) in
             if !request.confirms(plan.answer) {
                 var refused = plan
                 refused.answer.failure = "nothing has changed, because the settings leave out a guard"
@@ -85,7 +101,7 @@ struct ApplyOperations: OperationSource {
 
     private static var overtaken: ConfigError { ConfigError("someone else has just changed the settings; try again") }
 
-    private func plan(_ request: ApplyRequest) throws(ConfigError) -> Plan {
+    private func plan(_ request: ApplyRequest, by caller: Caller) throws(ConfigError) -> Plan {
         if let refusal = parts.records.refusal { throw ConfigError(refusal.description) }
         let given = try SharedKeys.bundle(request.settings)
         let records = try shared.records()
@@ -93,10 +109,14 @@ struct ApplyOperations: OperationSource {
         let stored = try editor.read()
         let usable = stored.sharedPart(of: given.values)
         // Someone who names one address does not mean that all nodes listen on every address.
-        let part = usable.filter { !usable[$0].hasPrefix(":") || usable[$0] == given.values[$0] }
-        var values = before.values.removing(request.removed).merging(part)
+        let masked = usable.filter { !usable[$0].hasPrefix(":") || usable[$0] == given.values[$0] }
+        let part = try SettingsDiff.unmasking(masked, by: before.values)
+        // Unlike a null, a pruned list is left out, so its guards need a confirmation.
+        let removed = request.removed + SettingCollection.keys.filter { request.pruned?.contains($0) == true && before.values.texts[$0] != nil }
+        var values = before.values.removing(removed).merging(part)
         // An empty list is the default, and its key alone would prevent a rollback.
         if values.under(TokenIssuer.key).texts.count == 1 { values = values.removing([TokenIssuer.key]) }
+        if caller.role < .controlSocket { try Self.refuseOtherSettings(values, after: before.values) }
         if PreviousRelease.cannotRead(before.values) == nil || PreviousRelease.cannotRead(part) != nil {
             try parts.records.roster.requireOwnRelease(forSetting: PreviousRelease.cannotRead(values))
         }
@@ -115,15 +135,18 @@ struct ApplyOperations: OperationSource {
         if tenants.unmovedKey == nil || !part.tenantKeys.isEmpty { try config.refuseUnmovedTenants() }
         try SharedTenantKey.check(config, after: editor.running)
 
-        let named = part.keys.map(SettingsBundle.field) + request.removed
+        var named = part.keys.map(SettingsBundle.field) + removed
+        // Naming a key also settles concurrent writes of it.
+        if caller.role < .controlSocket { named = SettingCollection.keys.filter { SettingValues.isKey($0, in: named) } }
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }
         var plan = Plan(
             before: records, formerReferences: ledger.references, bundle: bundle, patch: patch, config: config,
             baseline: reporter.baseline())
         plan.answer.skipped = given.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
         try stored.refusePartial(bundle, before: before, removed: request.removed, local: (request.local ?? []) + plan.answer.skipped)
-        plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
-            .map { $0 == RuleKey.endpoints ? (values.rules.isEmpty ? before.values : values).rules.key : $0 }
+        let changes = SettingsDiff.changes(from: before.values, to: values)
+        plan.answer.changes = changes
+        plan.answer.changed = changes.map(\.key)
         let dropped = DroppedEntries.phrases(from: editor.running, to: config)
         if !dropped.isEmpty { plan.answer.dropped = dropped }
         let formerLists = patch["endpoints"] == nil ? [] : records.conflictingRules + [before.values.rules]
@@ -155,6 +178,13 @@ struct ApplyOperations: OperationSource {
             plan.answer.warnings += AdminHostCheck.certificateWarnings(setup)
         }
         return plan
+    }
+
+    /// Other settings could plant a key that outlasts the caller's, or make the nodes call private addresses.
+    private static func refuseOtherSettings(_ values: SettingValues, after former: SettingValues) throws(ConfigError) {
+        let changes = SettingsDiff.changes(from: former.removing(SettingCollection.keys), to: values.removing(SettingCollection.keys))
+        guard let key = changes.first?.key else { return }
+        throw ConfigError("\(key): differs, and an admin key changes only routes, ports, rules, tenants and users; apply it at a node")
     }
 
     /// Judges the shared lists themselves, because this node's own file may hide them.

@@ -76,22 +76,29 @@ final class SettingsEditor {
     /// The row of a command that checks its request, and then waits for its turn.
     func operation<Request: Document>(_ name: String, _ run: @escaping (Request, Turn) throws(ConfigError) -> Void) -> Operation {
         Operation(command: name) { [unowned self] (call: Call<Request, JSONValue>) in
-            var (timer, pauses): (CallbackTimer?, Int) = (nil, 0)
-            timer = CallbackTimer(parts.loop) { [unowned self] in
-                let (hasTurn, own) = (begin(), timer.take())
-                pauses += 1
-                if hasTurn {
-                    let turn = Turn(caller: call.caller, end: end) { call.reply(outcome: $0) }
-                    turn.attempt { () throws(ConfigError) in try run(call.input, turn) }
-                } else if pauses < Self.pausesMax {
-                    timer = own
-                    own?.schedule(after: Self.pause)
-                } else {
-                    call.refuse(Refusal(.tryAgain, stall ?? "the node is busy with another change, or is shutting down; try again"))
-                }
-            }
-            timer?.schedule(after: .zero)
+            awaitTurn(for: call, reply: { call.reply(outcome: $0) }, run)
         }
+    }
+
+    /// `reply` gets the turn's answer, which may be an error document.
+    func awaitTurn<Request, Answer>(
+        for call: Call<Request, Answer>, reply: @escaping (JSONValue) -> Void, _ run: @escaping (Request, Turn) throws(ConfigError) -> Void
+    ) {
+        var (timer, pauses): (CallbackTimer?, Int) = (nil, 0)
+        timer = CallbackTimer(parts.loop) { [unowned self] in
+            let (hasTurn, own) = (begin(), timer.take())
+            pauses += 1
+            if hasTurn {
+                let turn = Turn(caller: call.caller, end: end, reply: reply)
+                turn.attempt { () throws(ConfigError) in try run(call.input, turn) }
+            } else if pauses < Self.pausesMax {
+                timer = own
+                own?.schedule(after: Self.pause)
+            } else {
+                call.refuse(Refusal(.tryAgain, stall ?? "the node is busy with another change, or is shutting down; try again"))
+            }
+        }
+        timer?.schedule(after: .zero)
     }
 
     var files: SettingsFiles { SettingsFiles(invocation: parts.invocation, folder: parts.state.path()) }

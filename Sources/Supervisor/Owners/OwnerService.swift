@@ -164,23 +164,38 @@ final class OwnerService: UserStore, RevocationStore {
         try invite(order, UserChange(), endsOthers: true, done)
     }
 
-    private func invite(_ order: InviteOrder, _ change: UserChange, endsOthers: Bool, _ done: @escaping (NewInvite, WriteOutcome) -> Void)
-        throws(Refusal)
-    {
-        let isNew = self.user(named: order.name) == nil
-        if let problem = User.problem(ofName: order.name, isNew: isNew) { throw Refusal(field: "name", problem) }
+    func add(_ name: String, _ change: UserChange, _ done: @escaping Done) throws(Refusal) {
+        try write(try admit(name, change).changes, done)
+    }
+
+    func check(_ name: String, _ change: UserChange) throws(Refusal) {
+        if let user = user(named: name) { try checkGrants(change, of: user) } else { _ = try admit(name, change) }
+    }
+
+    /// The records that create the user if necessary, and make the change. `kept`: a setting that a new user gets.
+    private func admit(_ name: String, _ change: UserChange) throws(Refusal) -> (user: User, changes: [RecordChange], kept: String?) {
+        let isNew = self.user(named: name) == nil
+        if let problem = User.problem(ofName: name, isNew: isNew) { throw Refusal(field: "name", problem) }
         guard !config.server.domain.isEmpty else { throw Refusal(.conflict, "users need server.domain; use piko token create instead") }
         // An invite works only with its record.
         if let reason = parts.records.whyWritesWouldNotLast { throw Refusal(.conflict, RecordRefusal.wouldNotLast(reason).description) }
         try prepare()
-        let known = user(named: order.name)
-        let user = known ?? User(id: max(Random.number(), 1), name: order.name, created: now / 1_000)
+        let known = user(named: name)
+        let user = known ?? User(id: max(Random.number(), 1), name: name, created: now / 1_000)
         var changes = try change.records(for: user)
         if let reason = obstacle(toInviting: user, isNew: known == nil) { throw Refusal(.conflict, field: "name", reason) }
         let kept = known == nil ? use(of: user.name) : nil
         if kept != nil { changes += ledger.changes(reassigningTo: user) }
         try checkGrants(change, of: user)
         if known == nil { changes.append(OwnerRecords.create(user)) }
+        return (user, changes, kept)
+    }
+
+    private func invite(_ order: InviteOrder, _ change: UserChange, endsOthers: Bool, _ done: @escaping (NewInvite, WriteOutcome) -> Void)
+        throws(Refusal)
+    {
+        let (user, admission, kept) = try admit(order.name, change)
+        var changes = admission
         if endsOthers { changes += user.invites.map { OwnerRecords.revoke(Revocation(.id, $0.id)) } }
         if endsOthers { changes += table.index.endingSessions(of: user, at: now) }
         let expired = user.invites.filter { !$0.isOldKind && (endsOthers || $0.expiry ?? .max < now / 1_000) }

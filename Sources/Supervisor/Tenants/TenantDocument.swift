@@ -132,6 +132,19 @@ struct TenantDocument: Equatable {
         }
     }
 
+    /// The first key under which a request writes out a secret that these settings don't have there.
+    func keyOfOtherSecret(in request: JSONValue) -> String? {
+        for name in Self.sections {
+            guard let section = request[name] else { continue }
+            let stored = withDormant[name] ?? .null
+            let main = [stored[Self.secret], Self.mask, .null]
+            if let given = section[Self.secret], !main.contains(given) { return "\(name).\(Self.secret)" }
+            let isKnown = { (given: JSONValue) in main.contains(given) || stored.items(Self.extraSecrets).contains(given) }
+            if !section.items(Self.extraSecrets).allSatisfy(isKnown) { return "\(name).\(Self.extraSecrets)" }
+        }
+        return nil
+    }
+
     private static func hasKey(_ section: JSONValue?) -> Bool {
         [secret, "rsa_public_key", "ecdsa_public_key", "jwks"].contains { section?[$0] != nil }
     }

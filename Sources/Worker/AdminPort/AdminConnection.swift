@@ -103,10 +103,10 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             return respondError(status: error.status, error.reason)
         }
         guard call.key != nil else { return send(call) }
-        guard port.questions.beginBody(self) else { return refuseCall() }
+        guard port.questions.beginBody(self, mayBeLong: call.bodyLimit > APICall.bodyBytesMax) else { return refuseCall() }
         limitRouting(until: context.loop.now + Self.forwardTime)
         HeldBody.hold(
-            self, bytesMax: APICall.bodyBytesMax, reserve: { _ in true }, see: { call.body += [UInt8](copying: $0) },
+            self, bytesMax: call.bodyLimit, reserve: { _ in true }, see: { call.body += [UInt8](copying: $0) },
             done: { [unowned self] error in
                 port.questions.endBody(self)
                 if let error { respondError(status: error.status, error.reason) } else { send(call) }

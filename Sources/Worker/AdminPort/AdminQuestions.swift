@@ -11,6 +11,8 @@ final class AdminQuestions {
         let message: ControlMessage
         let fields: ControlFields
         let askedAt: Instant
+        /// The parts of a long call before its last.
+        let earlierParts: [ControlPacket]
         /// False while it waits to be sent, or to be sent again.
         var isSent = false
     }
@@ -27,7 +29,12 @@ final class AdminQuestions {
     /// Calls whose bodies are still arriving, the oldest first. They count towards the same limit.
     private var unfinishedCalls: [AdminConnection] = []
 
+    /// Those of `unfinishedCalls` and of the questions that may have, or have, a body of many parts.
+    private var longBodies: [AdminConnection] = []
+    private var longCalls: Set<UInt64> = []
+
     private static let callsMax = 64
+    private static let longCallsMax = 2
     /// Connections to admin ports have numbers of their own, beside those of connections to proxy ports.
     private static let dialMark: UInt64 = 1 << 63
     /// A new program first has to hear from the workers which devices are online.
@@ -50,34 +57,52 @@ final class AdminQuestions {
 
     /// Sends the question that `packet` makes from its number. Returns that number.
     func ask(_ connection: AdminConnection, mark: UInt64 = 0, _ packet: (UInt64) -> ControlPacket) -> UInt64 {
+        ask(connection, mark: mark, inParts: { [packet($0)] })
+    }
+
+    private func ask(_ connection: AdminConnection, mark: UInt64, inParts packets: (UInt64) -> [ControlPacket]) -> UInt64 {
         let request = next | mark
         next += 1
-        let packet = packet(request)
-        asking[request] = Question(connection: connection, message: packet.message, fields: packet.fields, askedAt: loop.now)
+        var parts = packets(request)
+        let last = parts.removeLast()
+        if !parts.isEmpty { longCalls.insert(request) }
+        asking[request] = Question(connection: connection, message: last.message, fields: last.fields, askedAt: loop.now, earlierParts: parts)
         if !isSettling { send(request) }
         return request
     }
 
     /// Returns nil if too many calls are open.
     func call(_ connection: AdminConnection, _ call: APICall) -> UInt64? {
-        makeRoomForCall() ? ask(connection) { FeatureRequest.api(request: $0, call).packets[0] } : nil
+        longCalls = longCalls.filter { sentCalls.contains($0) || asking[$0] != nil }
+        guard call.body.count <= APICall.bodyBytesMax || longCalls.count < Self.longCallsMax, makeRoomForCall() else { return nil }
+        return ask(connection, mark: 0, inParts: { FeatureRequest.api(request: $0, call).packets })
     }
 
     /// Returns false if too many calls are open.
-    func beginBody(_ connection: AdminConnection) -> Bool {
+    func beginBody(_ connection: AdminConnection, mayBeLong: Bool) -> Bool {
+        if mayBeLong, longBodies.count >= Self.longCallsMax { giveUp(longBodies[0]) }
         guard makeRoomForCall() else { return false }
+        if mayBeLong { longBodies.append(connection) }
         unfinishedCalls.append(connection)
         return true
     }
 
-    func endBody(_ connection: AdminConnection) { unfinishedCalls.removeAll { $0 === connection } }
+    func endBody(_ connection: AdminConnection) {
+        unfinishedCalls.removeAll { $0 === connection }
+        longBodies.removeAll { $0 === connection }
+    }
+
+    private func giveUp(_ connection: AdminConnection) {
+        endBody(connection)
+        connection.refuseCall()
+    }
 
     /// Nobody has checked the key of an unfinished call. The oldest one gives way, so that strangers can't lock admins out.
     private func makeRoomForCall() -> Bool {
         let unsent = asking.values.count { !$0.isSent && $0.message == .apiCall }
         if sentCalls.count + unsent + unfinishedCalls.count < Self.callsMax { return true }
         if unfinishedCalls.isEmpty { return false }
-        unfinishedCalls.removeFirst().refuseCall()
+        giveUp(unfinishedCalls[0])
         return true
     }
 
@@ -95,6 +120,7 @@ final class AdminQuestions {
             sentCalls.insert(request)
         }
         asking[request]?.isSent = true
+        for part in question.earlierParts { supervisor.send(part.message, fields: part.fields) }
         supervisor.send(question.message, fields: question.fields)
     }
 

@@ -564,6 +564,8 @@ extension ClaimKeeper: FeatureClaims {
         }
     }
 
+    var endpointsWithHosts: Set<String> { Set(permitted.filter { !$0.name.isPort }.map(\.endpoint.text)) }
+
     func isClaimedLocally(host: String) -> Bool { facts.local[.use(.host(host))] != nil }
     func isHTTP(endpoint: String) -> Bool { facts.kind(of: ExactName(endpoint)) == nil }
 }
