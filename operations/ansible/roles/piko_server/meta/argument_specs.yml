@@ -29,7 +29,7 @@ argument_specs:
           - They replace that pattern's rule.
         type: dict
       piko_server_tenants:
-        description: Each name with the contents of a file for piko tenants put. They replace that tenant's settings.
+        description: Each name with its settings, as under tenants in a file for piko server apply.
         type: dict
       piko_server_users:
         description:

@@ -57,12 +57,13 @@
     piko_server_file: {fleet: "{{ piko_server_settings.fleet }}"}
   when: "'fleet' in piko_server_settings"
 
-- name: Put the tenants
+- name: Apply the tenants
   ansible.builtin.include_tasks: put.yaml
   vars:
-    piko_server_command: tenants put --yes {{ item | quote }}
-    piko_server_file: "{{ piko_server_tenants[item] or {} }}"
-  loop: "{{ (piko_server_tenants or {}) | list }}"
+    piko_server_command: server apply --yes
+    piko_server_file:
+      tenants: "{{ dict(piko_server_tenants | list | zip(piko_server_tenants.values() | map('default', {}, true))) }}"
+  when: (piko_server_tenants or {}) | length > 0
 
 - name: Make the folder for invites
   ansible.builtin.file:

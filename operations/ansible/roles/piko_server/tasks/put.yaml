@@ -27,6 +27,7 @@
     parts:
       messages: "{{ piko_server_put.stderr_lines }}"
       nodes: "{{ answer.nodes | default({}) if piko_server_put.rc != 0 else {} }}"
+      changes: "{{ answer.changes | default([]) }}"
       unguarded: "{{ answer.unguarded | default([]) }}"
       dropped: "{{ answer.dropped | default([]) }}"
       report: "{{ answer.report | default({}) | dict2items | selectattr('value') | items2dict }}"
