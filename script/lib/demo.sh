@@ -25,7 +25,7 @@ finish() {
         tail -n 20 ./*.log >&2 || true
     fi
     # The server waits for its connections, so it stops last.
-    for name in stream agent service server; do
+    for name in live canary standby stream agent service server; do
         [ -z "${children[$name]:-}" ] || stop "$name" TERM
     done
     rm -rf "$demo_home"
