@@ -6,6 +6,7 @@
 import base64
 import contextlib
 import json
+import os
 import re
 import ssl
 import sys
@@ -15,6 +16,7 @@ from urllib.parse import parse_qsl, urlsplit
 from guide import Guide, tokens_in
 from held_streams import Thief, raw, undisturbed
 from machines import DNS, ROUTER, Machine, eventually
+from production import Production
 from promises import ACME_CLIENTS, DOMAIN, OFFICE, Promises, Visit, page, stream, tunnel
 from thefts import Thefts
 
@@ -434,6 +436,11 @@ class Reader:
         eventually("the lost node's device is listed", lambda: self.original in self.devices("offline"))
         self.assert_thief_is_refused()
 
+    def have_three_nodes(self):
+        for machine in self.second, self.third:
+            if machine not in self.nodes:
+                self.join(machine, Guide("cluster"))
+
     def back_up_and_restore(self):
         """Only the steps for the Debian packages. script/test-docs runs the others."""
         guide = Guide("backup")
@@ -484,6 +491,9 @@ def main():
         thefts.give_acme_a_device,
         thefts.lose_a_backup,
     ]
+    if os.environ["PIKO_GUIDES"] == "production":
+        del steps[1:]
+    steps += [reader.have_three_nodes, Production(reader).run_a_production_gateway]
     for step in steps:
         print(f"\n== {step.__name__.replace('_', ' ')}")
         step()
