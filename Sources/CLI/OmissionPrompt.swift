@@ -11,7 +11,8 @@ enum OmissionPrompt {
     static let flag = FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Go on although FILE leaves out a guard.")
 
     /// Throws unless someone agrees at a terminal. `effects`: what the change would do. `file`: the command's argument.
-    static func confirm(_ omitted: [String], effects: [String], file: String, state: String = "nothing has changed") throws(CommandFailure) {
+    static func confirm(_ omitted: [String], effects: [String], file: String, state: String = "nothing has changed") throws(CommandFailure)
+    {
         for line in effects + omitted.map({ "The file leaves out \($0)." }) { Output.complain(VisibleText.escaping(line) + "\n") }
         // The file has used up standard input, so the answer comes from the terminal that shows the question.
         if file == "-", ProgramEnvironment.isTerminal(2) { dup2(2, 0) }

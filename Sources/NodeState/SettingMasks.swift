@@ -34,7 +34,9 @@ extension SettingValues {
     {
         if items.contains(where: { hasMaskedHeader($0, of: key) }) { return try headers(items, stored) }
         guard let last = items.lastIndex(where: { isMask($0, of: key) }) else { return items }
-        guard last < stored.count, !stored[last].isEmpty else { throw ConfigError("\(key): has no value that \(mask) could keep; write it out") }
+        guard last < stored.count, !stored[last].isEmpty else {
+            throw ConfigError("\(key): has no value that \(mask) could keep; write it out")
+        }
         guard items.count >= stored.count else { throw ConfigError("\(key): \(mask) does not tell which values stay; write them out") }
         return items.indices.map { isMask(items[$0], of: key) ? stored[$0] : items[$0] }
     }

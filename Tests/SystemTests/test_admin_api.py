@@ -63,6 +63,8 @@ def operations(api):
             body = {"order": {"action": "diagnose"}}
         if method == "POST" and path.startswith("settings"):
             body = {"settings": {"version": 1, "values": {}}}
+        if path.endswith("/reach"):
+            body = {"reach": ["db"], "expires_in": 600}
         if "/define" in path:
             body = {"note": "new"}
         query = "?url=https://mine.localhost/" if path == "explain" else ""

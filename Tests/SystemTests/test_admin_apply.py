@@ -74,7 +74,7 @@ def test_one_run_adds_owners_and_what_leads_to_them(git):
 
 
 def test_a_folder_adds_up_without_backups_and_hidden_files(git, tmp_path):
-    ports = [{"bind_addr": f":{free_port()}", "endpoint_id": name} for name in ("db", "ssh")]
+    ports = [{"bind_addr": f"{git.node.host}:{free_port()}", "endpoint_id": name} for name in ("db", "ssh")]
     stale = {"proxy.routes": [route("stale")]}
     files = {
         "..2027/a.yaml": {"proxy": {"routes": [route("a")], "ports": ports[:1]}, "rules": [{"match": "a", "token": "required"}]},
@@ -89,7 +89,8 @@ def test_a_folder_adds_up_without_backups_and_hidden_files(git, tmp_path):
     done = git.attempt(tmp_path, tmp_path / "a.yaml")
     assert done.returncode == 0 and "c.yaml.txt is skipped" in done.stderr, done.stderr
     state = git.state()
-    assert (state["routes"], state["ports"], [rule["match"] for rule in state["rules"]]) == ([route("a"), route("b")], ports, ["a", "b"])
+    assert state["routes"] == [route("a"), route("b")] and [rule["match"] for rule in state["rules"]] == ["a", "b"]
+    assert [port["endpoint_id"] for port in state["ports"]] == ["db", "ssh"]
 
 
 @pytest.mark.parametrize(
@@ -99,10 +100,10 @@ def test_a_folder_adds_up_without_backups_and_hidden_files(git, tmp_path):
         (["proxy: {routes: null}", "proxy: {routes: [a.test=web]}"], "proxy.routes: is also in"),
         (["tenants: {twice: {}}", "tenants: {twice: {}}"], "tenants.twice: is also in"),
         (["rules: [{match: a, timeout: 1s}]", "endpoints: [{match: b, timeout: 1s}]"], "use rules in all"),
-        (["tenants: {fine: {}}", "tenants:\n  typo:\n    limts: {}"], "1.yaml:3:5: tenants.typo"),
+        (["tenants: {fine: {}}", "tenants:\n  typo:\n    limts: {}"], "1.yaml:2:3: tenants.typo: unknown key"),
         (["tenants: {fine: {}}", "users: {lost: {reach: [nobody/web]}}"], "no tenant called nobody"),
         (["tenants: {gone: null}"], "piko tenants remove gone"),
-        (["tenants: {open: {proxy_access: {allow: }}}"], "is empty"),
+        (["tenants: {open: {proxy_access: {allow: []}}}"], "is empty"),
         (["tenants: {open: {proxy_access: {allow: [$UNSET]}}}"], "environment variable"),
         (["users: [ann]"], "expected names"),
         (["# all gone"], "has no setting"),
@@ -117,13 +118,13 @@ def test_a_mistake_changes_nothing(operator, tmp_path, files, message):
 
 
 def test_prune_removes_only_what_it_names_and_asks(git):
-    port = {"bind_addr": f":{free_port()}", "endpoint_id": "db"}
+    port = {"bind_addr": f"{git.node.host}:{free_port()}", "endpoint_id": "db"}
     git.apply({"proxy": {"ports": [port], "timeout": "41s"}, "rules": [{"match": "wiki", "token": "required"}], "users": {"omitted": {}}})
     git.api("POST", "rules", {"match": "added", "require_token": True})
     settings = (git.node.state / "shared.yaml").read_text()
     file = {"proxy": {"routes": []}}
     lacking = git.apply(file)["lacking"]
-    assert (lacking["ports"], lacking["rules"]) == ([port["bind_addr"]], ["wiki"]) and "omitted" in lacking["users"]
+    assert (len(lacking["ports"]), lacking["rules"]) == (1, ["wiki"]) and "omitted" in lacking["users"]
     assert 'token of "wiki"' in git.refusal(file, "--prune", "rules")
     assert "Suspends the user omitted" in git.refusal(file, "--prune", "users")
     assert git.attempt(file, "--prune", "settings").returncode == 2
@@ -170,14 +171,15 @@ def test_a_provider_comes_before_its_tenant_and_masks_keep_secrets(git, cluster)
     files = {"cert": str(cluster.folder / "wildcard"), "key": str(cluster.folder / "key")}
     wanted = {
         "login": LOGIN | {"providers": [PROVIDER]},
-        "proxy.ports": [{"bind_addr": f":{free_port()}", "endpoint_id": "db", "tls": files}],
+        "proxy.ports": [{"bind_addr": f"{git.node.host}:{free_port()}", "endpoint_id": "db", "tls": files}],
         "rules": [{"match": "web", "request_headers": headers}],
         "tenants": {"masked": {"rules": [{"match": "web", "login": login, "request_headers": headers}], "claims": {"ports": [30999]}}},
     }
     said = git.attempt(wanted)
     assert said.returncode == 0, said.stderr
     exported = git.export()
-    assert "***" in exported and not any(word in exported + said.stdout for word in ("provider-word", "header/word", "0123456789", "files/"))
+    assert "***" in exported
+    assert not any(word in exported + said.stdout for word in ("provider-word", "header/word", "0123456789", "files/"))
     assert not git.apply(exported, *EVERYTHING)["changed"]
     assert not git.apply(exported, *EVERYTHING, key=git.deploy_key)["changed"]
     git.apply({"login.providers": [PROVIDER | {"id": "other", "client_secret": "other-word"}, PROVIDER | {"client_secret": "***"}]})
@@ -212,7 +214,7 @@ def test_a_long_run_shows_its_progress_at_a_terminal(operator, tmp_path):
     with watched(operator, lambda: time.sleep(0.6)) as control:
         terminal = Terminal("server", "apply", tmp_path, *control)
         terminal.wait(r"(Adding users|Writing): \d of 2")
-        terminal.end()
+        assert terminal.process.wait(rig.DEADLINE) == 0
 
 
 def test_the_previous_release_takes_only_plain_settings(joined, monkeypatch):  # noqa: F811

@@ -36,8 +36,9 @@ def random_file(choose, generation, ports):
     users = {name: user(name) for name in some([f"u{generation}a", f"u{generation}b"])}
     targets = [f"{name}/web" for name in tenants] + [f"{name}-web" for name in users]
     extras = {"path": "/v1", "rewrite": "/api", "unavailable": "<p>\"Soon\": $5</p>\n"}
+    routes = [{"host": f"{one.replace('/', '-')}.org", "endpoint_id": one, **dict(some(extras.items()))} for one in some(targets)]
     lists = {
-        "proxy.routes": [{"host": f"{one.replace('/', '-')}.org", "endpoint_id": one, **dict(some(extras.items()))} for one in some(targets)],
+        "proxy.routes": routes,
         "proxy.ports": [{"bind_addr": f":{port}", "endpoint_id": "db", "access": {"allow": ["10.0.0.0/8"]}} for port in some(ports)],
         "rules": [{"match": f"{name}/web", **GUARD} for name in some(tenants)],
     }

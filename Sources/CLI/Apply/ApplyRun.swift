@@ -81,7 +81,9 @@ struct ApplyRun {
 
     /// Settings that are the only step need no dry run, because the server checks them before it changes anything.
     private mutating func check(triesSettings: Bool) throws(CommandFailure) {
-        if concernsOwners || !prunedLists.isEmpty || !target.client.isLocal || files.bundle.values.hasMasks { try target.requireOwnRelease() }
+        if concernsOwners || !prunedLists.isEmpty || !target.client.isLocal || files.bundle.values.hasMasks {
+            try target.requireOwnRelease()
+        }
         if concernsOwners { plan = OwnerPlan(files.owners, stored: try target.owners(withSettings: true), pruned: prunedOwners) }
         outcome.unresumed = plan.unresumed
         if hasSettings, triesSettings || !plan.isEmpty { outcome.settings = try target.send(request, isDryRun: true, files: files) }
@@ -103,7 +105,8 @@ struct ApplyRun {
         let final = refusals.filter { !plan.mayCure($1, of: $0, settings: outcome.settings.changed) }
         if final.isEmpty { return }
         let count = final.count > Self.refusalsShownMax ? "\(final.count) entries are refused, and " : ""
-        throw CommandFailure((final.prefix(Self.refusalsShownMax).map(message) + ["piko: \(count)nothing has changed"]).joined(separator: "\n"))
+        throw CommandFailure(
+            (final.prefix(Self.refusalsShownMax).map(message) + ["piko: \(count)nothing has changed"]).joined(separator: "\n"))
     }
 
     private func message(_ write: OwnerWrite, _ refusal: Refusal) -> String {
@@ -225,7 +228,8 @@ struct ApplyRun {
     /// It only informs, so a node that can't tell is no failure. A patch of other settings is not meant to be complete.
     private mutating func noteWhatTheFilesLack() {
         guard files.namesCollection || !prunedLists.isEmpty || !prunedOwners.isEmpty else { return }
-        let lists = (try? target.lists(SettingCollection.allCases.filter { !files.names($0) && !prunedLists.contains($0) })) ?? SharedLists()
+        let lists =
+            (try? target.lists(SettingCollection.allCases.filter { !files.names($0) && !prunedLists.contains($0) })) ?? SharedLists()
         let owners = concernsOwners ? plan : OwnerPlan([], stored: (try? target.owners(withSettings: false)) ?? [:], pruned: [])
         outcome.lacking = [
             ("routes", (lists.routes ?? []).map { $0.text("host") + $0.text("path") }),

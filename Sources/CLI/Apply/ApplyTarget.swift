@@ -36,7 +36,8 @@ struct ApplyTarget {
         if let release = version.flatMap(ReleaseNumber.init(version:)), release >= .own { return try ServerRelease.check(version) }
         let found = VisibleText.escaping(version ?? "an early one")
         throw CommandFailure(
-            "piko: this node's version is \(found), which applies only plain settings at its own machine and exports nothing; upgrade it first")
+            "piko: this node's version is \(found), which takes only plain settings at its own machine; upgrade it first"
+        )
     }
 
     /// Of two owners with one name, it has the one in effect. `withSettings`: also those of tenants.
@@ -53,7 +54,8 @@ struct ApplyTarget {
 
     func lists(_ wanted: [SettingCollection]) throws(CommandFailure) -> SharedLists {
         if wanted.isEmpty { return SharedLists() }
-        return SharedLists(try client.call(.get, "settings?" + PercentText.query([("lists", wanted.map(\.rawValue).joined(separator: ","))])))
+        return SharedLists(
+            try client.call(.get, "settings?" + PercentText.query([("lists", wanted.map(\.rawValue).joined(separator: ","))])))
     }
 
     func send(_ request: ApplyRequest, isDryRun: Bool, files: ApplyFiles) throws(CommandFailure) -> ApplyAnswer {

@@ -37,7 +37,9 @@ struct OwnerEntry {
     static func all(_ kind: OwnerKind, in section: YAMLEntry, fileName: String) throws(ConfigError) -> [OwnerEntry] {
         let root = YAMLNode(.map([section]), at: section.position)
         let mistakes = MissingDash.mistakes(in: root, fileName: fileName)
-        if let mistake = mistakes.first ?? EmptyAllowLists.mistakes(in: root, fileName: fileName).first { throw ConfigError(mistake.message) }
+        if let mistake = mistakes.first ?? EmptyAllowLists.mistakes(in: root, fileName: fileName).first {
+            throw ConfigError(mistake.message)
+        }
         do throws(YAMLError) {
             try refuseLostVariables(in: section.value, at: section.key)
             guard case .map(let entries) = section.value.content else {

@@ -73,7 +73,9 @@ struct StoredOwner {
     /// The hosts, ports and address that only one owner can have.
     static func holdings(in settings: JSONValue) -> Set<String> {
         let claims = settings["claims"] ?? .null
-        let lists = [settings.items("domains"), settings.items("hosts"), settings.items("ports"), claims.items("hosts"), claims.items("ports")]
+        let lists = [
+            settings.items("domains"), settings.items("hosts"), settings.items("ports"), claims.items("hosts"), claims.items("ports"),
+        ]
         let others = settings.items("routes").compactMap { $0["host"] } + [settings["email"]].compactMap { $0 }
         return Set((lists.joined() + others).map { ($0.string ?? $0.documentText).lowercased() })
     }

@@ -245,7 +245,9 @@ extension Configuration {
             throw ConfigError("\(file.name):\(error)")
         }
         // A file for `apply` may also have owners, which are no settings.
-        if nullRemoves, case .map(let entries) = root.content { root.content = .map(entries.filter { !["tenants", "users"].contains($0.key) }) }
+        if nullRemoves, case .map(let entries) = root.content {
+            root.content = .map(entries.filter { !["tenants", "users"].contains($0.key) })
+        }
         var decoder = ConfigDecoder(schema: Self.schema, fileName: file.name, home: home)
         decoder.keepsPlaceholders = keepsPlaceholders
         try decoder.decode(root, into: &self)

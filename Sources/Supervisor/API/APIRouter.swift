@@ -80,7 +80,9 @@ final class APIRouter: NodeFeature {
         guard case .api(let number, let part) = request else { return }
         let outcome = longCalls.add(part, number: number, from: process)
         if outcome == .waiting { return }
-        guard case .whole(let call) = outcome, !process.link.isBacklogged else { return Report.busy.send(to: process.link, request: number) }
+        guard case .whole(let call) = outcome, !process.link.isBacklogged else {
+            return Report.busy.send(to: process.link, request: number)
+        }
         serve(call, from: Caller(role: call.role, address: call.client)) { [weak process] reply in
             guard let process, process.isLinked else { return }
             var report = reply.report

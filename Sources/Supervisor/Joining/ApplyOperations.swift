@@ -112,7 +112,8 @@ struct ApplyOperations: OperationSource {
         let masked = usable.filter { !usable[$0].hasPrefix(":") || usable[$0] == given.values[$0] }
         let part = try SettingsDiff.unmasking(masked, by: before.values)
         // Unlike a null, a pruned list is left out, so its guards need a confirmation.
-        let removed = request.removed + SettingCollection.keys.filter { request.pruned?.contains($0) == true && before.values.texts[$0] != nil }
+        let removed =
+            request.removed + SettingCollection.keys.filter { request.pruned?.contains($0) == true && before.values.texts[$0] != nil }
         var values = before.values.removing(removed).merging(part)
         // An empty list is the default, and its key alone would prevent a rollback.
         if values.under(TokenIssuer.key).texts.count == 1 { values = values.removing([TokenIssuer.key]) }

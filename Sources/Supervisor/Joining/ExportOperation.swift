@@ -12,7 +12,9 @@ struct ExportOperation: OperationSource {
     let editor: SettingsEditor
     let shared: SharedSettings
 
-    private static var lists: Parameter { Parameter("lists", String.self, "Some of routes, ports and rules, with commas. By default, all.") }
+    private static var lists: Parameter {
+        Parameter("lists", String.self, "Some of routes, ports and rules, with commas. By default, all.")
+    }
 
     var operations: [Operation] {
         [Operation("getSettings", .get("settings"), for: .admin, parameters: [Self.lists], "Show the shared lists, with masks.", run: show)]
@@ -26,7 +28,9 @@ struct ExportOperation: OperationSource {
         var answer = SharedLists()
         for list in SettingCollection.allCases where wanted.contains(list) {
             guard values.texts[list.key] != nil else {
-                if hasOwn(list) { answer.warnings.append("the \(list) in this node's own file or flags are not shared, so they are missing") }
+                if hasOwn(list) {
+                    answer.warnings.append("the \(list) in this node's own file or flags are not shared, so they are missing")
+                }
                 continue
             }
             let entries = values.entries(of: list.key).map { $0.shown() }

@@ -66,7 +66,8 @@ final class AdminQuestions {
         var parts = packets(request)
         let last = parts.removeLast()
         if !parts.isEmpty { longCalls.insert(request) }
-        asking[request] = Question(connection: connection, message: last.message, fields: last.fields, askedAt: loop.now, earlierParts: parts)
+        asking[request] = Question(
+            connection: connection, message: last.message, fields: last.fields, askedAt: loop.now, earlierParts: parts)
         if !isSettling { send(request) }
         return request
     }

@@ -109,7 +109,8 @@ class Production:
     def run_pipeline(self):
         runner = self.reader.device
         self.reader.nodes[0].send(self.guide.prose("pipeline.key"), runner)
-        review, merge = (f"{self.guide.prose('PIKO_ADMIN_KEY')}=$(cat pipeline.key) {line}" for line in self.guide.block("--dry-run").splitlines())
+        secret = self.guide.prose("PIKO_ADMIN_KEY") + "=$(cat pipeline.key)"
+        review, merge = (f"{secret} {line}" for line in self.guide.block("--dry-run").splitlines())
         raised = self.file.replace("api-next: 10", "api-next: 50")
         runner.file("gateway.yaml").write_text(raised)
         runner.await_output(review, self.guide.block("Changes:"))
