@@ -107,7 +107,7 @@ class Production:
         eventually("the canary serves", lambda: self.served_by() == {"api carol", "api-next carol"})
 
     def run_pipeline(self):
-        runner = self.reader.device
+        runner = self.reader.laptop
         self.reader.nodes[0].send(self.guide.prose("pipeline.key"), runner)
         secret = self.guide.prose("PIKO_ADMIN_KEY") + "=$(cat pipeline.key)"
         review, merge = (f"{secret} {line}" for line in self.guide.block("--dry-run").splitlines())
