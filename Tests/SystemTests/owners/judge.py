@@ -165,7 +165,9 @@ def wrong_streams(model: Model, still_open: Answers, closed: Answers, named: set
     for probe, answer in closed.items():
         credential = model.token_of(probe, answer.owner, answer.endpoint)
         is_named = answer.owner in named or (credential and credential.owner in named)
-        if not is_named and is_due(model, probe, answer):
+        # A stream keeps its path only if its endpoint had `except_paths` when it began. Otherwise a new guard closes it.
+        has_lost_path = Effect.WAIVED in model.effects(answer.owner, answer.endpoint)
+        if not is_named and not has_lost_path and is_due(model, probe, answer):
             yield Violation(2, "a permitted stream closes", f"{probe} to {answer}")
 
 
