@@ -3,6 +3,7 @@
 import PikoControl
 import PikoDocuments
 import PikoHelperJobs
+import PikoJSON
 import PikoReactor
 import Testing
 
