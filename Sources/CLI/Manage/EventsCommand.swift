@@ -100,7 +100,7 @@ enum EventsCommand {
                     return unended.count < limit
                 }
             } catch {
-                // A server of 0.12.0 has neither parameter. After any other failure, the next request tells why.
+                // An older server has neither parameter. After any other failure, the next request tells why.
                 if error.message.contains("is unknown; the parameters are") { query = [] }
             }
         }
