@@ -90,7 +90,7 @@ def test_a_silent_device_without_an_update_delays_no_revert(fleet, managed, sign
     with ThreadPoolExecutor() as pool:
         revert = pool.submit(fleet.command, "update", "--revert", "--all")
         try:
-            wait_until(lambda: updated.stored == [], 15 * SLOW)
+            wait_until(lambda: updated.stored == ["kept"], 15 * SLOW, lambda: updated.stored)
         finally:
             silent.program.process.send_signal(signal.SIGCONT)
     assert revert.result().returncode == 0 and "1 reverted, 1 unchanged" in revert.result().stderr

@@ -100,7 +100,7 @@ enum EventsCommand {
                     return unended.count < limit
                 }
             } catch {
-                // An older server has neither parameter. After any other failure, the next request tells why.
+                // A server that lacks the parameter records no refusals. After any other failure, the next request tells why.
                 if error.message.contains("is unknown; the parameters are") { query = [] }
             }
         }

@@ -48,7 +48,7 @@ struct EventLines: Sendable {
 
     var bytes: [UInt8] = []
 
-    /// Holds the detail of a change that is not in the audit log's share. Older nodes show such a change to readers without a key.
+    /// Holds the detail of a change that is not in the audit log's share. A node that hides only that share ignores this member.
     private static let adminDetail = "admin_detail"
 
     static func line(_ event: EventDocument, share: String) -> [UInt8] {
