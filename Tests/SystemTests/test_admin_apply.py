@@ -224,4 +224,14 @@ def test_the_previous_release_takes_only_plain_settings(joined, monkeypatch):  #
     for text, flags in ("tenants: {acme: {}}", []), ("proxy.timeout: 1m", ["--prune=routes"]), ("events.secret: '***'", []):
         assert "upgrade it first" in piko("server", "apply", "-", *flags, *node.control, stdin=text).stderr
     assert "upgrade it first" in node.run("export").stderr
+
+    def attempt(text, *flags):
+        return piko("server", "apply", "-", *flags, *node.control, stdin=text)
+
+    for text in "rules: [{match: web, token: required}]", "proxy.routes: [{host: a.test, endpoint_id: web, split: {next: 10}}]":
+        assert "upgrade it first" in attempt(text).stderr
+    assert attempt("endpoints: [{match: web, access: {allow: [10.0.0.0/8]}}]").returncode == 0
+    assert "needs --yes" in attempt("endpoints: []").stderr
+    assert "lose a guard: web" in attempt("endpoints: []", "--dry-run").stdout
+    assert attempt("endpoints: []", "--yes").returncode == 0
     assert succeeds("tenants", "list", *node.control).strip() == "[]"

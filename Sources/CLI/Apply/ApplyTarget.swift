@@ -32,12 +32,29 @@ struct ApplyTarget {
 
     /// The previous release takes only plain settings, at its control socket.
     func requireOwnRelease() throws(CommandFailure) {
-        let version = AccessDocument(try client.call(.get, "access")).version
-        if let release = version.flatMap(ReleaseNumber.init(version:)), release >= .own { return try ServerRelease.check(version) }
-        let found = VisibleText.escaping(version ?? "an early one")
+        guard let found = try earlierVersion() else { return }
         throw CommandFailure(
             "piko: this node's version is \(found), which takes only plain settings at its own machine; upgrade it first"
         )
+    }
+
+    /// Nil if the node has this release.
+    private func earlierVersion() throws(CommandFailure) -> String? {
+        let version = AccessDocument(try client.call(.get, "access")).version
+        guard let release = version.flatMap(ReleaseNumber.init(version:)), release >= .own else {
+            return VisibleText.escaping(version ?? "an early one")
+        }
+        try ServerRelease.check(version)
+        return nil
+    }
+
+    /// The previous release takes an unconfirmed loss of a guard for a concurrent change, and a newer key for a mistake.
+    private func explaining(_ failure: CommandFailure, refusal: String, of request: ApplyRequest) -> CommandFailure {
+        let isUnconfirmed = request.confirmed != nil && refusal.hasPrefix("someone else")
+        guard isUnconfirmed || refusal.hasPrefix("the settings in "), let found = try? earlierVersion() else { return failure }
+        let node = "piko: this node's version is \(found)"
+        if isUnconfirmed { return CommandFailure("\(node), so loosening any guard needs --yes; see the change with --dry-run") }
+        return CommandFailure("\(failure.message)\n\(node); if the files have newer keys, upgrade it first")
     }
 
     /// Of two owners with one name, it has the one in effect. `withSettings`: also those of tenants.
@@ -59,6 +76,9 @@ struct ApplyTarget {
     }
 
     func send(_ request: ApplyRequest, isDryRun: Bool, files: ApplyFiles) throws(CommandFailure) -> ApplyAnswer {
+        var request = request
+        // A dry run needs no yes. The previous release would refuse one that loosens a guard.
+        if isDryRun { request.confirmed = nil }
         do throws(CommandFailure) {
             guard let socket else { return ApplyAnswer(try client.call(.post, isDryRun ? "settings/dry-run" : "settings", request.json)) }
             let command = isDryRun ? "apply-plan" : "apply"
@@ -66,7 +86,7 @@ struct ApplyTarget {
         } catch {
             // A refusal reads "piko: SOCKET: KEY: ...", or "piko: KEY: ..." from elsewhere.
             let refusal = error.message.pieces(between: ": ").dropFirst(socket == nil ? 1 : 2).joined(separator: ": ")
-            throw files.placing(refusal).map { CommandFailure("piko: \($0)") } ?? error
+            throw explaining(files.placing(refusal).map { CommandFailure("piko: \($0)") } ?? error, refusal: refusal, of: request)
         }
     }
 
