@@ -61,6 +61,7 @@ final class TestNode: MessageDelegate {
     private let quotas: SharedMemory
     private let agentMemory: SharedMemory
     private let usage: SharedMemory
+    private let rates: SharedMemory
     private let setup: WorkerSetup
     private var tunnels: [String: Int] = [:]
     private var data: Set<String> = []
@@ -89,6 +90,7 @@ final class TestNode: MessageDelegate {
         _ = AgentRegion(formatting: agentMemory.region, slabs: 1)
         usage = try SharedMemory(name: "usage", size: TrafficRegion.byteCount(slots: 8))
         _ = TrafficRegion(formatting: usage.region, at: 0, slots: 8)
+        rates = try SharedMemory(name: "rates", size: VisitorRateTable.byteCount)
         var pair = try MessageSocket.pair()
         control = try ControlClient(cluster.loop, descriptor: pair.takeFirst())
         socket = try MessageSocket(cluster.loop, adopting: pair.takeSecond())
@@ -98,7 +100,8 @@ final class TestNode: MessageDelegate {
         super.init()
         socket.delegate = self
         tell(.hello(protocolVersion: ControlLimits.protocolVersion, binaryVersion: BuildInfo.version))
-        tell(.configure(setup), [memory.descriptor, quotas.descriptor, agentMemory.descriptor, usage.descriptor], taking: false)
+        let shared = [memory.descriptor, quotas.descriptor, agentMemory.descriptor, usage.descriptor, rates.descriptor]
+        tell(.configure(setup), shared, taking: false)
     }
 
     func tell(_ message: ControlMessage, _ descriptors: [Int32] = [], taking: Bool = true) {

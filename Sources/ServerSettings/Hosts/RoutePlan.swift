@@ -114,7 +114,8 @@ public struct RoutePlan: Equatable, Sendable {
     /// Other gateways put the groups of a regular expression there.
     private static func checkGroups(_ target: String) -> String? {
         let hasGroup = zip(target.utf8, target.utf8.dropFirst()).contains { $0 == UInt8(ascii: "$") && ASCII.isDigit($1) }
-        return hasGroup || target.hasSuffix("$request_uri") ? "has a variable; leave it out, because Piko appends the rest of the path" : nil
+        return hasGroup || target.hasSuffix("$request_uri")
+            ? "has a variable; leave it out, because Piko appends the rest of the path" : nil
     }
 
     @Sendable private static func checkRewrite(_ path: String) -> String? {
