@@ -79,6 +79,39 @@ struct KeyReference {
         ("Events", ["events."]),
     ]
 
+    /// Prefixes of the server's keys that few operators set. They get a table of their own.
+    private static let expertPrefixes = [
+        "reload.max_generations", "server.control_socket", "server.io_backend", "server.seccomp", "endpoints", "stream.",
+        "proxy.advertise_addr", "proxy.trace.", "proxy.infer_tenant", "proxy.auth.disable_", "proxy.tls.client.",
+        "proxy.affinity_same_site", "proxy.limits.max_waiting_", "proxy.http2.max_", "proxy.http.max_", "proxy.http.min_",
+        "proxy.http.allow_", "upstream.advertise_addr", "upstream.limits.", "upstream.auth.disable_", "upstream.rebalance.shed_rate",
+        "upstream.rebalance.min_conns", "upstream.direct.", "upstream.tls.client.", "upstream.congestion_control",
+        "admin.advertise_addr", "admin.auth.disable_", "admin.tls.client.", "acme.root_cas", "acme.storage", "acme.weekly_limit",
+        "cluster.node_id_prefix", "cluster.id", "cluster.join_timeout", "cluster.ready_timeout", "cluster.gossip.advertise_addr",
+        "cluster.gossip.interval", "cluster.gossip.max_packet_size", "fleet.token_ttl",
+    ]
+
+    /// What `DomainDefaults` makes of a row's default.
+    private static let defaultsWithDomain = [
+        "server.revoked_tokens_file": "`revoked.yaml` in the state folder",
+        "proxy.bind_addr": "`:443`",
+        "proxy.public_url": "`https://*.DOMAIN`",
+        "proxy.auth.*": "`clients.key` in the state folder",
+        "proxy.auth.require_endpoints": "required beside a public key, a key set or an issuer",
+        "proxy.drop_shared_cookies": "`true`",
+        "proxy.refuse_http_to_tcp": "`true`",
+        "proxy.public_http": "`true`, unless you set `proxy.auth`",
+        "proxy.tls.passthrough": "`true`, unless visitors need a token or a certificate",
+        "trusted_proxies": "`none`",
+        "upstream.host": "the domain",
+        "upstream.bind_addr": "the proxy port",
+        "upstream.auth.*": "`agents.key` in the state folder",
+        "upstream.tls.*": "the proxy's certificates",
+        "upstream.*": "the proxy's `proxy_protocol`, on a shared port",
+        "admin.bind_addr": "`127.0.0.1:8002`",
+        "cluster.gossip.bind_addr": "`127.0.0.1:8003`, until it has a cluster key",
+    ]
+
     private let tables: [String: KeyTable]
     private let groups: [KeyTable.Group]
 
@@ -105,14 +138,25 @@ struct KeyReference {
         self.groups = groups
     }
 
-    /// The text of a table, or of all groups for the name "groups".
+    /// The text of a table. The name "groups" gives all groups, and "experts" the rows that "server" leaves out.
     func markdown(_ name: String) -> String? {
         if name == "groups" { return Self.withHeadings(groups.map { ($0.title, $0.rows) }) }
-        guard let whole = tables[name] else { return nil }
+        guard let whole = tables[name == "experts" ? "server" : name] else { return nil }
         let table = groups.reduce(whole) { $0.folding($1) }
+        if name == "experts" { return KeyTable(rows: table.rows.filter(Self.isForExperts)).markdown }
         guard name == "server" else { return table.markdown }
-        let rows = Dictionary(grouping: table.rows, by: Self.section)
+        let common = table.rows.filter { !Self.isForExperts($0) }.map(Self.withDomainDefault)
+        let rows = Dictionary(grouping: common, by: Self.section)
         return Self.withHeadings(Self.serverSections.map { ($0.title, rows[$0.title] ?? []) })
+    }
+
+    private static func isForExperts(_ row: KeyTable.Row) -> Bool { expertPrefixes.contains { row.path.hasPrefix($0) } }
+
+    private static func withDomainDefault(_ row: KeyTable.Row) -> KeyTable.Row {
+        guard let value = defaultsWithDomain[row.path] else { return row }
+        var row = row
+        row.defaultValue += (row.defaultValue.isEmpty ? "With" : "; with") + " a domain, \(value)"
+        return row
     }
 
     private static func section(of row: KeyTable.Row) -> String {

@@ -85,7 +85,7 @@ def test_a_backup_replaces_one_whose_tenants_were_imported(copy):
 
 def test_every_finished_release_has_a_folder():
     versions = re.findall(r"^## (\d+\.\d+\.\d+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
-    assert "0.1.0" in versions
+    versions += [f"0.{minor}.0" for minor in range(1, 12)]  # The changelog has only the last two releases.
     unfinished = re.search(r'"([\d.]+)"', (ROOT / "Sources/Base/BuildInfo.swift").read_text())[1]
     assert set(versions) - set(FOLDERS) <= {unfinished}
     for version in set(versions) & set(FOLDERS):

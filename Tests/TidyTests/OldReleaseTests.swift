@@ -19,12 +19,18 @@ import Testing
             .compactMap { $0.prefixMatch(of: /\d+\.\d+\.\d+/).map { String($0.output) } }
     }
 
+    /// The changelog has only two releases, but every finished one has a folder of stored data.
+    private static func storedReleases() throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: Tree.root.appendingPathComponent("Tests/Stored").path)
+            .filter { $0.wholeMatch(of: /\d+\.\d+\.\d+/) != nil }
+    }
+
     private func places(in files: [SourceFile], where isWrong: (Substring) -> Bool) -> [String] {
         files.flatMap { file in file.lines.enumerated().filter { isWrong($1) }.map { "\(file.path):\($0.offset + 1)" } }
     }
 
     @Test func noSourceNamesARelease() throws {
-        let releases = try Self.releases(finished: false)
+        let releases = try Self.releases(finished: false) + Self.storedReleases()
         let sources = Tree.files(["Sources"], ["swift", "c", "h", "js", "html"])
             .filter { file in !Self.mayNameReleases.contains { file.path.hasPrefix($0) } }
         // The original Piko's versions begin with a "v".
@@ -61,9 +67,9 @@ import Testing
     }
 
     @Test func everyFinishedReleaseHasStoredData() throws {
-        let releases = try Self.releases(finished: true)
-        #expect(releases.count >= 11)
-        for release in releases {
+        let stored = try Self.storedReleases()
+        #expect(stored.count >= 12)
+        for release in try Self.releases(finished: true) + stored {
             #expect(FileManager.default.fileExists(atPath: Tree.root.appendingPathComponent("Tests/Stored/\(release)/facts.json").path))
         }
     }

@@ -8,7 +8,7 @@ import PikoText
 package enum AdminHost {
     package static let key = "admin.host"
     package static let proxyAdvice =
-        "Behind a proxy that terminates TLS, set admin.auth instead, and route a host to the admin port (docs/admin-proxy.md)"
+        "Behind a proxy that terminates TLS, set admin.auth instead, and route a host to the admin port (docs/admin-host.md)"
 
     static let setting = Setting<ServerConfig>(
         key, \.adminHostText, placeholder: "HOST", check: check,

@@ -55,8 +55,8 @@ public struct VisitorConfig: Equatable, Sendable {
         Setting(
             "drop_shared_cookies", \.dropsSharedCookies,
             """
-            Remove a cookie that a tenant's service sets for a domain that other tenants share. Unless you write false, this \
-            always applies to tenants with domains. Without tenants, this removes cookies for the domain of public_url.
+            Remove cookies that a service sets for a shared domain: one that several tenants share, or without tenants that of \
+            public_url. For tenants with domains, this is on unless you write false.
             """),
         Setting(
             "error_page", \.errorPage, placeholder: "HTML",
