@@ -66,7 +66,9 @@ def known_keys(place):
     if place == "port":
         return first_words([*documented("table of extra ports"), *documented("### Access to a port")])
     if place == "proxy":
-        return first_words(key.removeprefix("proxy.") for key in documented("### Proxy port") if key.startswith("proxy."))
+        keys = [*documented("### Proxy port"), *documented("table of experts")]
+        keys = [key for key in keys if not key.startswith(("proxy.http.", "proxy.http2.", "proxy.limits."))]
+        return first_words(key.removeprefix("proxy.") for key in keys if key.startswith("proxy."))
     return first_words(documented(f"table of {place}s"))
 
 

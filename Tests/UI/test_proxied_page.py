@@ -1,4 +1,4 @@
-"""The recipe of docs/admin-proxy.md, with nginx and two nodes in a network namespace."""
+"""The recipe for a proxy in docs/admin-host.md, with nginx and two nodes in a network namespace."""
 
 import base64
 import contextlib
@@ -20,7 +20,8 @@ from support.domain import certificate
 from support.joined import DEADLINE, DOMAIN, JoinedCluster
 
 HOST = "piko-admin.example.com"
-GUARD, STATUS, LINK = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/admin-proxy.md").read_text(), re.S)
+RECIPE = (ROOT / "docs/admin-host.md").read_text().partition("## Behind a proxy")[2]
+GUARD, STATUS, LINK = re.findall(r"```sh\n(.*?)```", RECIPE, re.S)
 # What nginx demands, how a program passes it, and where a person logs in.
 LOGINS = {
     "none": ("", [], f"https://{HOST}/"),
