@@ -262,6 +262,8 @@ def test_commands_and_files_refuse_what_would_weaken_a_rule(joined):  # noqa: F8
     assert "would hide the cluster's" in refused("server", "reload")
 
 
+@pytest.mark.soak
+@pytest.mark.timeout(1_800)
 def test_beside_the_previous_release(joined, service, monkeypatch, tmp_path):  # noqa: F811
     """The second node runs whichever programs `link` leads to."""
     previous = releases.built(releases.PREVIOUS)

@@ -217,6 +217,8 @@ def test_a_long_run_shows_its_progress_at_a_terminal(operator, tmp_path):
         assert terminal.process.wait(rig.DEADLINE) == 0
 
 
+@pytest.mark.soak
+@pytest.mark.timeout(1_800)
 def test_the_previous_release_takes_only_plain_settings(joined, monkeypatch):  # noqa: F811
     monkeypatch.setattr(rig, "BIN", releases.built(releases.PREVIOUS))
     (node,) = joined(1).nodes
