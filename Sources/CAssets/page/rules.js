@@ -42,7 +42,7 @@ function ruleFields(rule, kind) {
   const callers = [
     list("except_paths", "Except on paths", "Paths that skip this rule's guards, such as /webhook."),
     text("subject_header", "Subject header", "Tells the service whose token was checked, such as X-Customer."),
-    list("cors_origins", "CORS origins", "Pages that may call the endpoint, such as https://app.example.com."),
+    list("cors_origins", "CORS origins", "The pages that may call the endpoint, each by its scheme and host."),
   ];
   const scope = {
     name: "without_tenant", label: "Tenants' endpoints of this name", value: rule.without_tenant ? "yes" : "",
