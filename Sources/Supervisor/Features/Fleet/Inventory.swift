@@ -31,6 +31,10 @@ struct InventoryPage {
         private(set) var instances: [String: Int] = [:]
         /// Whether `facts` may name a closed tunnel's endpoint. They keep it, so that an offline agent shows what it last served.
         private(set) var hasLostTunnel = false
+        /// The process whose report is in `facts`.
+        fileprivate var reporter = ""
+        /// What another process had reported before. Around a handover, the reports of both arrive in any order.
+        fileprivate var replaced: (reporter: String, facts: [UInt8], order: String?)?
 
         var isEnrolled: Bool { enrolment != nil }
 
@@ -78,6 +82,10 @@ struct InventoryPage {
         entry.enrolment = facts["enrolled"] == .bool(true) ? VisibleText.escaping(facts["jti"]?.string ?? "") : nil
         entry.set(place, to: (endpoint, facts["instance"]?.string ?? ""))
         entry.seen = now
+        if let instance = facts["instance"]?.string, instance != entry.reporter {
+            entry.replaced = entry.instances[entry.reporter] == nil ? nil : (entry.reporter, entry.facts, entry.order)
+            entry.reporter = instance
+        }
         if let order = facts["order"] { entry.order = order["id"]?.string }
         let news = facts.allMembers.filter { $0.name != "instance" } + [entry.openEndpoints]
         let before = entry.facts
@@ -99,6 +107,12 @@ struct InventoryPage {
         entries[key]?.set(place, to: nil)
         entries[key]?.seen = now
         isChanged = true
+        guard let replaced = entries[key]?.replaced, var entry = remove(key) else { return }
+        let isRunning = entry.instances[replaced.reporter] != nil
+        let takesOver = isRunning && entry.instances[entry.reporter] == nil
+        if takesOver { (entry.reporter, entry.facts, entry.order) = replaced }
+        if takesOver || !isRunning { entry.replaced = nil }
+        insert(entry, key)
     }
 
     /// Adds an offline device that has no entry. Returns false if there is no room.
