@@ -110,7 +110,7 @@ class Run:
 @pytest.mark.timeout(600 * SLOW)
 def test_any_period_and_name_has_exactly_the_visits_that_overlap_it(gateway):
     run = Run(gateway, int(os.environ.get("PIKO_SEED", "1")))
-    began = int(time.time())
+    began = int(time.time()) - 1  # a visit that ends in the first half second is not certain to be listed
     run.round(upgraded=gateway.nodes[0])
     run.round()
     replaced = gateway.nodes[1]
