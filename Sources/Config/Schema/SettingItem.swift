@@ -16,21 +16,6 @@ package protocol SettingItem: SettingValue {
     var node: YAMLNode { get }
 }
 
-extension SettingItem {
-    package static func prepared(_ node: YAMLNode) throws(YAMLError) -> YAMLNode { node }
-
-    package var problem: String? { nil }
-
-    package var node: YAMLNode {
-        let start = TextPosition(line: 1, column: 1)
-        let entries = Self.schema.settings.filter { $0.texts(self) != $0.texts(Self()) }.map { setting in
-            let value = YAMLNode(.scalar(text: setting.texts(self)[0], isQuoted: setting.form != .truth), at: start)
-            return YAMLEntry(key: setting.path, at: start, value: value)
-        }
-        return YAMLNode(.map(entries), at: start)
-    }
-}
-
 /// Converts between an item's map and its text.
 struct ItemForm: Sendable {
     typealias Reader = (_ map: YAMLNode) throws(ConfigError) -> String

@@ -71,14 +71,10 @@ public struct HostRoute: SettingItem {
         return plan.problem(beside: endpointID)
     }
 
-    package var node: YAMLNode {
-        let start = TextPosition(line: 1, column: 1)
-        let entries = Self.basicSettings.filter { $0.texts(self) != $0.texts(HostRoute()) }.map { setting in
-            let value = YAMLNode(.scalar(text: setting.texts(self)[0], isQuoted: setting.form != .truth), at: start)
-            return YAMLEntry(key: setting.path, at: start, value: value)
-        }
-        return YAMLNode(.map(entries + plan.entries), at: start)
-    }
+    package var node: YAMLNode { Self.keys.node(of: self) { RoutePlan.map(at: $0.path, of: $1) } }
+
+    static let refusal = "is not a route; write a map with host, endpoint_id and other keys, as in docs/routes.md"
+    private static let keys = ItemKeys(schema.settings, defaults: HostRoute(), refusal: refusal)
 
     private static let slash = UInt8(ascii: "/")
 

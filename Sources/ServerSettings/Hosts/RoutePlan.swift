@@ -34,7 +34,7 @@ public struct RoutePlan: Equatable, Sendable {
     public var isEmpty: Bool { self == RoutePlan() }
 
     /// The first of the keys that it has.
-    package var firstKey: String? { chosenSettings.first?.path }
+    package var firstKey: String? { isEmpty ? nil : Self.keys.chosen(in: self).first?.setting.path }
 
     /// Whether Piko answers by itself. The other keys have no effect then.
     public var answers: Bool { !redirect.isEmpty || !respond.isEmpty }
@@ -157,35 +157,12 @@ public struct RoutePlan: Equatable, Sendable {
 
     // MARK: Forms
 
-    /// Reads KEY=VALUE&KEY=VALUE. A list repeats its key, and values are percent-encoded.
-    init(query: String) throws(SettingError) {
-        for pair in query.utf8.split(separator: UInt8(ascii: "&")) {
-            let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1).map { String(decoding: $0, as: UTF8.self) }
-            guard parts.count == 2, let setting = Self.settings.first(where: { $0.path == parts[0] }),
-                let value = PercentText.decode(parts[1])
-            else { throw SettingError("is not a route; write a map with host, endpoint_id and other keys, as in docs/routes.md") }
-            do throws(SettingError) {
-                try setting.assign(&self, value)
-            } catch {
-                throw SettingError("has a \(setting.path) that \(error.message)")
-            }
-        }
-    }
+    private static let keys = ItemKeys(settings, defaults: RoutePlan(), refusal: HostRoute.refusal)
 
-    var query: String {
-        if isEmpty { return "" }
-        let pairs = zip(Self.settings, Self.defaults).flatMap { setting, unset -> [String] in
-            let texts = setting.texts(self)
-            return texts == unset ? [] : texts.map { "\(setting.path)=\(PercentText.encode($0, keeping: "/:"))" }
-        }
-        return pairs.joined(separator: "&")
-    }
+    /// Reads KEY=VALUE&KEY=VALUE.
+    init(query: String) throws(SettingError) { try Self.keys.assign(ItemKeys<Self>.pairs(in: query), to: &self) }
 
-    private static let defaults = settings.map { $0.texts(RoutePlan()) }
-
-    private var chosenSettings: [Setting<RoutePlan>] {
-        isEmpty ? [] : zip(Self.settings, Self.defaults).filter { $0.texts(self) != $1 }.map(\.0)
-    }
+    var query: String { isEmpty ? "" : Self.keys.pairs(of: self).joined(separator: "&") }
 
     /// Turns the maps in a route of a file into lists of lines.
     static func prepared(_ node: YAMLNode, below prefix: String = "") throws(YAMLError) -> YAMLNode {
@@ -214,26 +191,9 @@ public struct RoutePlan: Equatable, Sendable {
         }
     }
 
-    /// The keys as a file has them.
-    var entries: [YAMLEntry] {
-        let start = TextPosition(line: 1, column: 1)
-        func scalar(_ text: String, isQuoted: Bool = true) -> YAMLNode { YAMLNode(.scalar(text: text, isQuoted: isQuoted), at: start) }
-        func map(_ pairs: [(String, YAMLNode)]) -> YAMLNode {
-            YAMLNode(.map(pairs.map { YAMLEntry(key: $0.0, at: start, value: $0.1) }), at: start)
-        }
-        return chosenSettings.compactMap { setting in
-            switch setting.path {
-            case "split":
-                let percents = split.map(Self.pair).map { ($0.key, scalar($0.value, isQuoted: false)) }
-                return YAMLEntry(key: "split", at: start, value: map(percents))
-            case "by_header.name":
-                let values = map(choices.map { ($0.value, scalar($0.endpoint)) })
-                return YAMLEntry(key: "by_header", at: start, value: map([("name", scalar(headerName)), ("values", values)]))
-            case "by_header.values": return nil
-            case "fallback": return YAMLEntry(key: "fallback", at: start, value: YAMLNode(.list(fallback.map { scalar($0) }), at: start))
-            default:
-                return YAMLEntry(key: setting.path, at: start, value: scalar(setting.texts(self)[0], isQuoted: setting.path != "status"))
-            }
-        }
+    /// The reverse of `prepared` for one key. Nil unless its value is a map.
+    static func map(at path: String, of lines: [String]) -> YAMLNode? {
+        guard maps.contains(path) else { return nil }
+        return YAMLNode(map: lines.map(pair).map { ($0.key, YAMLNode(scalar: $0.value, isQuoted: path != "split")) })
     }
 }

@@ -182,23 +182,11 @@ public struct EndpointRule: SettingItem {
 
     public init() {}
 
-    /// Reads KEY=VALUE&KEY=VALUE. A list repeats its key, and values are percent-encoded.
+    /// Reads KEY=VALUE&KEY=VALUE.
     public init(settingText text: String) throws(SettingError) {
-        for pair in text.utf8.split(separator: UInt8(ascii: "&")) {
-            if pair.elementsEqual(Self.mark.utf8) {
-                addsUp = true
-                continue
-            }
-            let parts = pair.split(separator: UInt8(ascii: "="), maxSplits: 1).map { String(decoding: $0, as: UTF8.self) }
-            guard parts.count == 2, let setting = Self.schema.settings.first(where: { $0.path == parts[0] }),
-                let value = PercentText.decode(parts[1])
-            else { throw SettingError("is not a rule; write a map with match and other keys, as in docs/rules.md") }
-            do throws(SettingError) {
-                try setting.assign(&self, value)
-            } catch {
-                throw SettingError("has a \(setting.path) that \(error.message)")
-            }
-        }
+        let pairs = ItemKeys<Self>.pairs(in: text)
+        addsUp = pairs.contains(Self.mark)
+        try Self.keys.assign(pairs.filter { $0 != Self.mark }, to: &self)
         if let problem { throw SettingError("is not a valid rule: \(problem)") }
     }
 
@@ -209,18 +197,16 @@ public struct EndpointRule: SettingItem {
         try Self.schema.settings.first { $0.path == key }?.assign(&self, text)
     }
 
-    public var settingText: String {
-        let pairs = chosenSettings.flatMap { setting in
-            setting.texts(self).map { "\(setting.path)=\(PercentText.encode($0, keeping: "/*@:"))" }
-        }
-        return (pairs + (addsUp ? [Self.mark] : [])).joined(separator: "&")
-    }
+    public var settingText: String { (Self.keys.pairs(of: self) + (addsUp ? [Self.mark] : [])).joined(separator: "&") }
 
-    private var chosenSettings: [Setting<EndpointRule>] { Self.schema.settings.filter { $0.texts(self) != $0.texts(EndpointRule()) } }
+    private static let keys = ItemKeys(
+        schema.settings, defaults: EndpointRule(), refusal: "is not a rule; write a map with match and other keys, as in docs/rules.md")
 
     package var problem: String? {
         if match.isEmpty { return "match is missing" }
-        if chosenSettings.count == (except.isEmpty ? 1 : 2) { return "\"\(match)\" has no rule; add a guard, a limit or another key" }
+        if Self.keys.chosen(in: self).count == (except.isEmpty ? 1 : 2) {
+            return "\"\(match)\" has no rule; add a guard, a limit or another key"
+        }
         if let problem = problemOfExceptions ?? problemOfTokens { return problem }
         if hasLogin, login.provider.isEmpty { return "login.provider is missing" }
         if hasLogin, login.people.isEmpty, login.groups.isEmpty { return "login names nobody; add emails, email_domains or groups" }
@@ -323,23 +309,8 @@ public struct EndpointRule: SettingItem {
     }
 
     package var node: YAMLNode {
-        let start = TextPosition(line: 1, column: 1)
-        var entries: [YAMLEntry] = []
-        for setting in chosenSettings {
-            let isQuoted = setting.form != .scalar(mayBeQuoted: false)
-            let texts = setting.texts(self).map { setting.isSecret ? "\($0.prefix { $0 != ":" }): \(YAML.hiddenSecret)" : $0 }
-            let values = texts.map { YAMLNode(.scalar(text: $0, isQuoted: isQuoted), at: start) }
-            let keys = setting.path.split(separator: ".").map(String.init)
-            let leaf = YAMLEntry(
-                key: keys[keys.count - 1], at: start, value: setting.form == .list ? YAMLNode(.list(values), at: start) : values[0])
-            if keys.count == 1 {
-                entries.append(leaf)
-            } else if entries.last?.key == keys[0], case .map(let others)? = entries.last?.value.content {
-                entries[entries.count - 1].value.content = .map(others + [leaf])
-            } else {
-                entries.append(YAMLEntry(key: keys[0], at: start, value: YAMLNode(.map([leaf]), at: start)))
-            }
+        Self.keys.node(of: self) { setting, lines in
+            setting.isSecret ? YAMLNode(list: lines.map { YAMLNode(scalar: "\($0.prefix { $0 != ":" }): \(YAML.hiddenSecret)") }) : nil
         }
-        return YAMLNode(.map(entries), at: start)
     }
 }
