@@ -2,21 +2,22 @@
 
 import PikoMemory
 import PikoText
+import PikoWire
 
 /// One route's target.
-public struct RouteRedirect: Sendable {
+struct RouteRedirect: Sendable {
     /// The field's name and the target as it was written.
     private let start: [UInt8]
     /// Whether the target has a query or a fragment, so that nothing is appended.
     private let isComplete: Bool
 
-    public init(to target: String) {
+    init(to target: String) {
         start = Array("Location: \(target)".utf8)
         isComplete = target.utf8.contains { "?#".utf8.contains($0) }
     }
 
     /// The field line for a request. `matchedBytes`: how much of its path the route covers.
-    public func line(for request: Head, _ bytes: Span<UInt8>, matchedBytes: Int) -> [UInt8] {
+    func line(for request: Head, _ bytes: Span<UInt8>, matchedBytes: Int) -> [UInt8] {
         var rest = isComplete ? 0..<0 : request.originTarget.dropFirst(matchedBytes)
         var line: [UInt8] = []
         line.reserveCapacity(start.count + rest.count + 3)

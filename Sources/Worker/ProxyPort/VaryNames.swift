@@ -1,21 +1,22 @@
 // Request headers can choose between responses that share one URL. A cache that doesn't know this serves one for another.
 
 import PikoMemory
+import PikoWire
 
 /// Adds those headers to a response's `Vary` (RFC 9110 section 12.5.5).
-public struct VaryNames: Sendable {
-    public static let endpoint = VaryNames("x-piko-endpoint, x-piko-tenant-id")
+struct VaryNames: Sendable {
+    static let endpoint = VaryNames("x-piko-endpoint, x-piko-tenant-id")
 
     private let names: String
     private let line: [UInt8]
 
-    public init(_ names: String) {
+    init(_ names: String) {
         self.names = names + "\r\n"
         line = Array("Vary: \(self.names)".utf8)
     }
 
     /// Writes one line with the service's values and our earlier ones too, because nginx before 1.23 reads only the last line.
-    public func add(to edits: inout ResponseRewrite, of head: borrowing Head, _ bytes: Span<UInt8>) {
+    func add(to edits: inout ResponseRewrite, of head: borrowing Head, _ bytes: Span<UInt8>) {
         var merged: [UInt8] = []
         var replaced: [Int] = []
         for field in head.fields where field.known == .other && equalsIgnoringCase(bytes, field.name, "vary") {
