@@ -1,13 +1,14 @@
 """Agents of the public Piko v0.9.0 come back whatever happens to their server: they take an orderly end for one that was asked for."""
 
+import json
 import os
 import signal
 
 import pytest
 
-from clusters import Balancer, status, wait_all_active
+from clusters import Balancer, endpoints, status, wait_all_active
 from peer import agent as agents
-from peer.http1 import Connection, request, wait_until
+from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW
 from support.ports import free_port
 
@@ -74,3 +75,23 @@ def test_rebalance(clusters, peers, public_agent, endpoint):
         assert running[0].sessions == 1
     assert all(agent.reason is None for agent in running)
     balancer.close()
+
+
+def test_a_route_falls_back_only_when_such_an_agent_is_gone(clusters, peers, public_agent):
+    """It can't report an unreachable service, so its 502 counts as the service's own."""
+    route = {"host": "shop.test", "endpoint_id": "east", "fallback": ["west"], "unavailable": "Back soon"}
+    nodes = clusters.start(2, workers=2, config=json.dumps({"proxy": {"routes": [route], "reconnect_wait": "200ms"}}))
+    unreachable = b'{"error":"upstream unreachable"}'
+    main = agents.Recorder(lambda _: response(502, "Bad Gateway", [("Content-Type", "application/json")], unreachable))
+    standby = agents.Recorder(body=b"west")
+    east = public_agent(nodes[0].upstream, "east", main)
+    public_agent(nodes[1].upstream, "west", standby)
+    wait_until(lambda: endpoints(nodes[1], nodes[0].id) and endpoints(nodes[0], nodes[1].id), 20 * SLOW, "both agents at both nodes")
+
+    def answers():
+        found = [request(node.proxy, host="shop.test", method=method) for node in nodes for method in ("GET", "POST") * 3]
+        return {(one.status, one.body) for one in found}
+
+    assert answers() == {(502, unreachable)} and len(main.requests) == 12 and not standby.requests
+    peers.call(east.stop())
+    wait_until(lambda: answers() == {(200, b"west")}, 20 * SLOW, lambda: str(answers()))

@@ -2,18 +2,21 @@
 # ruff: noqa: F811
 
 import json
+import shutil
 import threading
 from collections import Counter
 
 import pytest
 
+from peer.agent import echo
+from peer.hello import client_hello
 from peer.http1 import Connection, wait_until
-from programs import BIN, scaled
+from programs import BIN, address_of, scaled
 from support import releases
 from support.api import Api, new_key
 from support.domain import succeeds
 from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
-from support.routes import gateway, shared_gateway  # noqa: F401
+from support.routes import Gateway, gateway, shared_gateway  # noqa: F401
 
 HOST = "api.example.org"
 OFFICE = {"allow": ["127.0.0.0/24"]}
@@ -261,6 +264,118 @@ def test_rules_judge_the_rewritten_path(gateway):
     gateway.apply(route("ada-hooks", path="/v1", rewrite="/app"), route("ada-hooks", path="/app", rewrite="/admin"), rules=[rule])
     gateway.expect(HOST, "ada-hooks", target="/v1/hook")
     gateway.expect(HOST, 401, target="/app/hook")
+
+
+def routes_that_avoid(endpoint, other):
+    """For each key, a host at which it keeps HTTP requests from the endpoint or changes them."""
+    plans = {
+        "split": {other: 100},
+        "fallback": [other],
+        "rewrite": "/elsewhere",
+        "redirect": "https://example.net",
+        "respond": "Closed",
+    }
+    return [{"host": f"{key}.example.org", "endpoint_id": endpoint, key: value} for key, value in plans.items()]
+
+
+def test_passed_through_tls_ignores_the_keys(gateway):
+    gateway.agent("ada-sealed", gateway.service(echo).port, gateway.first, kind="tls")
+    other = gateway.site("ada-sealed-next", 1)
+    routes = routes_that_avoid("ada-sealed", other.name)
+    gateway.apply(*routes, rules=[])
+
+    def is_passed(node, host):
+        """The service echoes the ClientHello."""
+        hello = client_hello(host)
+        with Connection(node.address, DEADLINE) as client:
+            client.send(hello)
+            return client.read_exactly(6) == hello[:6]
+
+    def passed():
+        return {is_passed(node, one["host"]) for node in gateway.nodes for one in routes}
+
+    wait_until(lambda: passed() == {True}, DEADLINE, "each host's ClientHello at the service")
+    assert other.recorder.connections == 0
+
+
+def test_a_claimed_host_ignores_the_keys(gateway):
+    succeeds("users", "change", "ada", "--host", "claimed.example.org", *gateway.first.control)
+    main = gateway.site("ada-claimed", 0, "--host", "claimed.example.org")
+    other = gateway.site("ada-claimed-next", 1)
+    gateway.apply(*routes_that_avoid(main.name, other.name), rules=[])
+    gateway.expect("split.example.org", other.name)
+    gateway.expect("claimed.example.org", main.name, target="/page")
+    assert main.recorder.requests[-1].target == "/page"
+    main.agent.kill()
+    gateway.expect("fallback.example.org", other.name)
+    gateway.expect("claimed.example.org", 502)
+
+
+def test_piko_connect_ignores_the_keys(gateway, program):
+    main = gateway.site("ada-stream", 0)
+    other = gateway.site("ada-stream-next", 1)
+    gateway.apply(*routes_that_avoid(main.name, other.name), rules=[])
+    gateway.expect("split.example.org", other.name)
+    far, token = gateway.nodes[2], gateway.tokens["ada"].split("~")[1]
+    flags = ["--connect.url", f"https://{far.host}:{gateway.cluster.port}", "--connect.tls.server-name", f"forward.{DOMAIN}"]
+    flags += ["--connect.tls.root-cas", gateway.cluster.ca.file, "--connect.token", token]
+    address = address_of(program("connect", main.name, "127.0.0.1:0", *flags).wait_log("listening")["addr"])
+
+    def through_connect(host):
+        with Connection(address, DEADLINE) as client:
+            return client.request(target="/page", host=host).get("site")
+
+    def at_the_routes_host(host):
+        with far.connect(host) as client:
+            headers = [*RAW, ("Authorization", f"Bearer {token}")]
+            status = client.request(target=f"/_piko/v1/tcp/{main.name}", host=host, headers=headers).status
+            return client.request(host=host).get("site") if status == 101 else status
+
+    for key in "split", "fallback", "rewrite", "redirect", "respond":
+        assert through_connect(f"{key}.example.org") == main.name and main.recorder.requests[-1].target == "/page"
+    assert at_the_routes_host("split.example.org") == at_the_routes_host("fallback.example.org") == main.name
+    main.agent.kill()
+    gateway.expect("fallback.example.org", other.name)
+    assert at_the_routes_host("fallback.example.org") == 502
+    with pytest.raises((EOFError, ConnectionError)):
+        through_connect("fallback.example.org")
+
+
+def test_the_keys_survive_a_backup_and_its_restore(tmp_path, service):
+    gateway = Gateway(tmp_path, 1)
+    gateway.service = service
+    node, file, page = gateway.first, tmp_path / "piko.backup", "<p>Café & *co*,\nback @ 10%</p>"
+    plans = [
+        {"endpoint_id": "ada-web", "split": {"ada-next": 100}, "by_header": {"name": "X-Beta", "values": {"a: b": "ada-west"}}},
+        {"path": "/standby", "endpoint_id": "ada-gone", "fallback": ["ada-absent", "ada-west"], "rewrite": "/legacy"},
+        {"path": "/outage", "endpoint_id": "ada-gone", "unavailable": page},
+        {"path": "/old", "endpoint_id": "ada-web", "redirect": "https://example.net/new", "status": 308},
+        {"path": "/closed", "endpoint_id": "ada-web", "respond": page, "status": 410},
+    ]
+    tenants = [{"host": "shop.acme.test", "endpoint_id": "web", "split": {"next": 5}, "fallback": ["west"], "unavailable": page}]
+    try:
+        gateway.apply(*({"host": HOST, **plan} for plan in plans))
+        gateway.api("PUT", "tenants/acme", {"public": True, "routes": tenants})
+        listed = node.status("routes")
+        succeeds("server", "backup", file, *node.control)
+        node.server.kill()
+        shutil.rmtree(node.state)
+
+        node.start("restore", file, *node.flags)
+        assert node.status("routes") == listed
+        assert gateway.api("GET", "tenants/acme")["settings"]["routes"] == tenants
+        _, _, west = (gateway.site(name) for name in ("ada-web", "ada-next", "ada-west"))
+        gateway.expect(HOST, "ada-next")
+        gateway.expect(HOST, "ada-west", headers=[("X-Beta", "a: b")])
+        gateway.expect(HOST, "ada-west", target="/standby/a")
+        assert west.recorder.requests[-1].target == "/legacy/a"
+        pages = [node.get(HOST, "/outage"), node.get(HOST, "/closed"), node.get("shop.acme.test")]
+        assert [(one.status, one.body.decode()) for one in pages] == [(503, page), (410, page), (503, page)]
+        moved = node.get(HOST, "/old/a?b")
+        assert (moved.status, moved.get("location")) == (308, "https://example.net/new/a?b")
+    finally:
+        gateway.end_agents()
+        gateway.cluster.close()
 
 
 @pytest.mark.soak
