@@ -61,11 +61,9 @@ struct ApplyRun {
             try addUsers()
             if try applySettings() { try writeOwners() }
         } catch {
-            progress.end()
             if outcome.done.isEmpty, outcome.failures.isEmpty { throw error }
             outcome.failures.append(error.message)
         }
-        progress.end()
         if outcome.failures.isEmpty { noteWhatTheFilesLack() }
         return outcome
     }
@@ -87,7 +85,6 @@ struct ApplyRun {
         if concernsOwners { plan = OwnerPlan(files.owners, stored: try target.owners(withSettings: true), pruned: prunedOwners) }
         outcome.unresumed = plan.unresumed
         if hasSettings, triesSettings || !plan.isEmpty { outcome.settings = try target.send(request, isDryRun: true, files: files) }
-        defer { progress.end() }
         var needed: [OwnerWrite] = []
         var refusals: [(OwnerWrite, Refusal)] = []
         for (index, var write) in plan.writes.enumerated() {
@@ -122,7 +119,6 @@ struct ApplyRun {
     private mutating func confirm(_ preview: ApplyOutcome) throws(CommandFailure) {
         let omitted = preview.omitted.filter { !agreed.contains($0) }
         if isConfirmed || omitted.isEmpty && preview.suspended.isEmpty { return }
-        progress.end()
         let state = outcome.done.isEmpty ? "nothing has changed" : "the run has stopped"
         try OmissionPrompt.confirm(omitted, effects: preview.effects, file: usesInput ? "-" : "", state: state)
         agreed += omitted
@@ -151,7 +147,6 @@ struct ApplyRun {
     /// False unless every live node uses them.
     private mutating func applySettings() throws(CommandFailure) -> Bool {
         guard hasSettings else { return true }
-        progress.end()
         var answer = try target.send(request, isDryRun: false, files: files)
         if !request.confirms(answer) {
             var preview = ApplyOutcome()
