@@ -105,6 +105,7 @@ def test_a_folder_adds_up_without_backups_and_hidden_files(git, tmp_path):
         (["tenants: {gone: null}"], "piko tenants remove gone"),
         (["tenants: {open: {proxy_access: {allow: []}}}"], "is empty"),
         (["tenants: {open: {proxy_access: {allow: [$UNSET]}}}"], "environment variable"),
+        (["users: {ann: {max_endpoints: '12'}}"], 'users.ann.max_endpoints: "12" must not be quoted'),
         (["users: [ann]"], "expected names"),
         (["# all gone"], "has no setting"),
         ([], "has no files"),
@@ -213,8 +214,8 @@ def test_a_long_run_shows_its_progress_at_a_terminal(operator, tmp_path):
     write(tmp_path, {"slow.yaml": {"users": {"slow1": {}, "slow2": {}}}})
     with watched(operator, lambda: time.sleep(0.6)) as control:
         terminal = Terminal("server", "apply", tmp_path, *control)
-        terminal.wait(r"(Adding users|Writing): \d of 2")
-        assert terminal.process.wait(rig.DEADLINE) == 0
+        terminal.wait(r"(?m)^(Checking|Adding users|Writing): \d of 2\r$")
+        assert "\\u00" not in terminal.screen() and terminal.process.returncode == 0
 
 
 @pytest.mark.soak

@@ -59,6 +59,7 @@ struct OwnerEntry {
             let advice = "write {} for no settings, or run piko \(key.kind) \(key.kind.removal) \(key.name)"
             throw YAMLError("\(key.text): apply removes no \(key.kind.noun); \(advice)", at: entry.position)
         }
+        if key.kind == .users { try Self.refuseQuotedNumbers(in: entry.value, of: key) }
         let json = key.kind == .tenants ? TenantCommands.json(entry.value) : Self.user(entry.value, field: "")
         guard json == .null || json == .object(json.allMembers) else {
             throw YAMLError("\(key.text): expected keys (\"key: value\")", at: entry.position)
@@ -82,6 +83,15 @@ struct OwnerEntry {
         case .scalar(let text, false) where userFields[field] == ObjectIdentifier(Bool.self):
             (try? Bool(settingText: text))?.json ?? .string(text)
         case .scalar(let text, _): .string(text)
+        }
+    }
+
+    /// The server would only say that it wants a number, which the file seems to have.
+    private static func refuseQuotedNumbers(in node: YAMLNode, of key: OwnerKey) throws(YAMLError) {
+        guard case .map(let fields) = node.content else { return }
+        for field in fields where userFields[field.key] == ObjectIdentifier(Int.self) {
+            guard case .scalar(let text, true) = field.value.content else { continue }
+            throw YAMLError("\(key.text).\(field.key): \"\(text)\" must not be quoted (a quoted value is a text)", at: field.position)
         }
     }
 
