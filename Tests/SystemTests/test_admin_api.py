@@ -418,6 +418,8 @@ def test_the_commands_for_tenants_work_from_another_machine(site, api, tmp_path)
 def test_the_commands_suggest_next_steps_that_work(site, api):
     api("PUT", "tenants/hinted", {})
     assert f" --connect.url {site.url} --connect.tenant-id hinted\n" in piko("tenants", "token", "hinted", *site.control).stderr
+    for pattern, name in {"db": "db", "api*": "api", "box-*": "box-web", "*": "web"}.items():
+        assert f"piko-agent http {name} 3000 " in piko("tenants", "token", "hinted", "--endpoint", pattern, *site.control).stderr
     pod = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "POD_NAME": "piko-0"}
     assert f"run: kubectl port-forward piko-0 {api.address[1]}\n" in piko("server", "ui", *site.control, environment=pod).stderr
 

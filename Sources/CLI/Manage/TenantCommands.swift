@@ -127,6 +127,12 @@ enum TenantCommands {
         try OmissionPrompt.confirm(omitted, effects: plan.receipt.report?.lines ?? [], file: command.invocation.arguments[1])
     }
 
+    /// A name that the pattern matches, for an example: `api*` gives `api`, and `box-*` gives `box-web`.
+    private static func permittedEndpoint(_ pattern: String) -> String {
+        let stem = String(pattern.prefix { $0 != "*" })
+        return stem != pattern && (stem.isEmpty || stem.hasSuffix("-")) ? stem + "web" : stem
+    }
+
     private static func token(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let name = command.name
         let isClient = try command.value("client") ?? false
@@ -140,7 +146,9 @@ enum TenantCommands {
         let answer = try command.client.call(.post, path + "/tokens", request.json)
         let made = TokenDocument(answer)
         if made.isUnlisted == true { Output.complain("warning: the list of tokens is full, so note this token's jti and expiry\n") }
-        let words = prefix == nil ? "web 3000 --connect.token-file FILE" : "'{device}' 3000 --enrol.token-file FILE --state-dir device"
+        let endpoint = permittedEndpoint(request.endpoints?.first ?? "*")
+        let words =
+            prefix == nil ? "\(endpoint) 3000 --connect.token-file FILE" : "'{device}' 3000 --enrol.token-file FILE --state-dir device"
         let url = made.connectURL ?? "URL"
         let use =
             isClient
