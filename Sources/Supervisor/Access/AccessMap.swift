@@ -56,19 +56,18 @@ final class AccessMap {
     func facts(of name: String, _ offers: AgentOffers) -> EndpointFacts {
         let tenant = self.tenant(named: NameSearch.tenant(name))
         let ownName = NameSearch.ownName(name)
-        let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
         var facts = EndpointFacts(name: name)
         facts.kind = offers.kind(ExactName(name)) ?? .http
         facts.claims = (offers.claims[name] ?? []).filter { claimPolicy.objection(to: $0, of: name, isNew: false) == nil }.sorted()
         facts.routes = (routes[name] ?? []) + (tenant?.routes ?? []).filter { $0.endpointID == ownName }
         facts.standsIn = (standIns[name] ?? []).map { ($0, rules(of: $0.main)) }
         facts.tenant = tenant.map(TenantAccess.init)
-        facts.rules = ruleSet.rules(for: names, tenantRules: tenant.map(ownRules) ?? [], hasDomain: owners.server.hasDomain)
+        facts.rules = rules(for: ruleNames(of: name))
         facts.hasSuspendedUser = owners.owner(ofEndpoint: name).user.map(isSuspended) ?? false
         return facts
     }
 
-    func rules(of name: String) -> [any ListedRule] { inForce(at: name).rules }
+    func rules(of name: String) -> [any ListedRule] { rules(for: ruleNames(of: name)) }
 
     /// Why a route leaves the stand-in out.
     func objection(to standIn: String, of route: OwnedRoute, kind: EndpointKind?) -> StandInObjection? {
@@ -98,7 +97,7 @@ final class AccessMap {
 
     /// The rules that apply to the endpoint, and those that its name is an exception to.
     func documents(ofRulesAt name: String) -> (applied: [RuleDocument], excepted: [RuleDocument]) {
-        let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
+        let names = ruleNames(of: name)
         let tenant = self.tenant(named: NameSearch.tenant(name))
         func document(_ rule: PlainRule) -> RuleDocument {
             if let list = guards.first(where: { $0.source == .rule && rule.source == .rule && $0.entries == [rule.config] }) {
@@ -108,13 +107,20 @@ final class AccessMap {
         }
         let hasDomain = owners.server.hasDomain
         let excepted = ruleSet.excepted(for: names, tenantRules: tenant.map(ownRules) ?? [], hasDomain: hasDomain)
-        return ((inForce(at: name).rules + ruleSet.onlyPreferring(for: names, hasDomain: hasDomain)).map(document), excepted.map(document))
+        return ((rules(for: names) + ruleSet.onlyPreferring(for: names, hasDomain: hasDomain)).map(document), excepted.map(document))
+    }
+
+    /// The endpoint's name, and that of a wildcard Ingress above it.
+    private func ruleNames(of name: String) -> [String] { [name, owners.wildcardIngress(above: name)].compactMap(\.self) }
+
+    private func rules(for names: [String]) -> [PlainRule] {
+        let own = tenant(named: NameSearch.tenant(names[0])).map(ownRules) ?? []
+        return ruleSet.rules(for: names, tenantRules: own, hasDomain: owners.server.hasDomain)
     }
 
     private func inForce(at name: String) -> (rules: [PlainRule], preferences: RulePreferences) {
-        let names = [name, owners.wildcardIngress(above: name)].compactMap(\.self)
-        let own = tenant(named: NameSearch.tenant(name)).map(ownRules) ?? []
-        let listed = ruleSet.rules(for: names, tenantRules: own, hasDomain: owners.server.hasDomain)
+        let names = ruleNames(of: name)
+        let listed = rules(for: names)
         return (listed, ruleSet.preferences(for: names, among: listed, hasDomain: owners.server.hasDomain))
     }
 

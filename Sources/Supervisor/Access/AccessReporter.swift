@@ -17,6 +17,8 @@ final class AccessReporter {
         let map: AccessMap
         let offers: AgentOffers
         let endpoints: [String]
+        /// Whether the change can affect an endpoint.
+        let isConcerned: (_ endpoint: String) -> Bool
     }
 
     private final class Job {
@@ -43,7 +45,7 @@ final class AccessReporter {
 
         func step() {
             if let name = remaining.popFirst() { return compare(name) }
-            guard let (name, route) = standIns.popFirst() else { return }
+            guard let (name, route) = standIns.popFirst(), before.isConcerned(name) || before.isConcerned(route.main) else { return }
             let kind = before.offers.kind(ExactName(name))
             guard let note = RouteReport.note(on: name, of: route, kind: kind, in: after) else { return }
             let former = before.map.standIns[name]?.first { $0.name == route.name }
@@ -98,12 +100,13 @@ final class AccessReporter {
         }
     }
 
-    func baseline(of isConcerned: (_ endpoint: String) -> Bool = { _ in true }) -> Baseline {
+    func baseline(of isConcerned: @escaping (_ endpoint: String) -> Bool = { _ in true }) -> Baseline {
         let local = registry.routes.localCounts.filter { $0.count > 0 && isConcerned($0.endpoint) }.map { $0.endpoint }
         let remote = registry.routes.remote.endpoints.filter { isConcerned($0) && registry.routes.localCount($0) == 0 }
         let endpoints = local + remote
         return Baseline(
-            map: current, offers: endpoints.isEmpty ? AgentOffers(kind: { _ in nil }, claims: [:]) : offers(), endpoints: endpoints)
+            map: current, offers: endpoints.isEmpty ? AgentOffers(kind: { _ in nil }, claims: [:]) : offers(), endpoints: endpoints,
+            isConcerned: isConcerned)
     }
 
     /// Calls `done` once, now or later.
