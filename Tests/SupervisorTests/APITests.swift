@@ -33,7 +33,7 @@ import Testing
         #expect(config.upstream.tenants.map(\.ownerID) == ["1"] && records.problems.keys.sorted() == ["2", "3", "4"])
         #expect(try ServerConfig(differing: GenerationSetup(config).differing).upstream.tenants == config.upstream.tenants)
         _ = try map.apply(tenants[0].tombstone + tenants[1].tombstone, as: author)
-        for id in ["1", "2"] { records.read(id, from: map) }
+        records.follow(["1", "2"].map { RecordKey(.tenant, $0) }, in: map)
         #expect(records.adding(to: config).upstream.tenants.map(\.id) == ["beta"])
     }
 

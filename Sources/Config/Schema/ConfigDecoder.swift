@@ -59,13 +59,15 @@ package struct ConfigDecoder<Root> {
             let path = prefix + entry.key
             paths.insert(path)
             places[path] = entry.position
-            if let setting = settings.first(where: { $0.path == path }) {
-                try decodeValue(entry.value, setting, into: &root)
+            let inner = path + "."
+            // Searching by index copies no setting, which counts with thousands of tenants.
+            if let index = settings.indices.first(where: { settings[$0].path == path }) {
+                try decodeValue(entry.value, settings[index], into: &root)
             } else if let list = lists.first(where: { $0.path == path }) {
                 try decodeElements(entry.value, list, into: &root)
-            } else if settings.contains(where: { $0.path.hasPrefix(path + ".") }) {
+            } else if settings.indices.contains(where: { settings[$0].path.hasPrefix(inner) }) {
                 paths.formUnion(
-                    try decodeMap(entry.value, prefix: path + ".", settings: settings, lists: lists, into: &root))
+                    try decodeMap(entry.value, prefix: inner, settings: settings, lists: lists, into: &root))
             } else if schema.ignored.contains(path) {
                 continue
             } else {

@@ -38,6 +38,7 @@ enum Placeholder {
 
     /// Whether the secret, or the password in USER:PASSWORD, is nothing but a reference to a variable.
     static func isUnexpanded(_ text: String) -> Bool {
+        guard text.utf8.contains(UInt8(ascii: "$")) else { return false }
         let secret = trimmed(text)
         let password = secret.drop { $0 != ":" }.dropFirst()
         return isReference(secret[...]) || isReference(password)

@@ -24,7 +24,7 @@ package struct SharedTenantKey {
 
     /// Each section that accepts the tokens of an earlier tenant, with the place of its tenant in the list.
     package static func all(in tenants: [TenantConfig]) -> [(index: Int, pair: SharedTenantKey)] {
-        var holders: [Scope: Int] = [:]
+        var holders: [Scope: Int] = Dictionary(minimumCapacity: 8 * tenants.count)
         var found: [(index: Int, pair: SharedTenantKey)] = []
         for (index, tenant) in tenants.enumerated() {
             for (section, auth) in sections(of: tenant) {

@@ -34,15 +34,17 @@ extension TenantConfig {
             Setting<TenantConfig>("trusted_key_sets", list: \.trustedKeySets, placeholder: "URL", ""),
         ]
     private static let byPath: [String: Setting<TenantConfig>] = Dictionary(uniqueKeysWithValues: textSettings.map { ($0.path, $0) })
-    private static let defaults: [String: [String]] = Dictionary(
-        uniqueKeysWithValues: textSettings.map { ($0.path, $0.texts(TenantConfig())) })
+    private static let defaults: [[String]] = textSettings.map { $0.texts(TenantConfig()) }
 
     /// The tenant's name and every setting that differs from its default.
     public var flattened: [(String, String)] {
-        Self.textSettings.flatMap { setting in
-            let texts = setting.texts(self)
-            return setting.isRequired || texts != Self.defaults[setting.path] ? texts.map { (setting.path, $0) } : []
+        var pairs: [(String, String)] = []
+        let (settings, defaults) = (Self.textSettings, Self.defaults)
+        for index in settings.indices {
+            let texts = settings[index].texts(self)
+            if settings[index].isRequired || texts != defaults[index] { pairs += texts.map { (settings[index].path, $0) } }
         }
+        return pairs
     }
 
     /// A message to a worker has at most 2,048 values and 128 KiB, including its header and the tenant's name.

@@ -188,7 +188,9 @@ struct TenantDocument: Equatable {
         switch value {
         case .null: throw Refusal(field: path, "must not be null")
         case .string(let text):
-            if text.pieces(between: "${").count > 1 { throw Refusal(field: path, "variables work only in files; write the value itself") }
+            if zip(text.utf8, text.utf8.dropFirst()).contains(where: { $0 == (UInt8(ascii: "$"), UInt8(ascii: "{")) }) {
+                throw Refusal(field: path, "variables work only in files; write the value itself")
+            }
             return YAMLNode(.scalar(text: text, isQuoted: true), at: position)
         case .bool, .integer, .number: return YAMLNode(.scalar(text: value.documentText, isQuoted: false), at: position)
         case .array(let items):

@@ -148,9 +148,10 @@ struct TenantRecords {
     mutating func follow(_ keys: [RecordKey], in map: RecordMap) {
         for key in keys where key.kind == .tenantField { fieldKeys[FieldRecords.id(of: key), default: []].insert(key) }
         for id in Set(keys.map(FieldRecords.id)) { read(id, from: map) }
+        order.sort { $0 < $1 }
     }
 
-    mutating func read(_ id: String, from map: RecordMap) {
+    private mutating func read(_ id: String, from map: RecordMap) {
         if let old = entries.removeValue(forKey: id)?.stored {
             order.removeAll { $0.id == id }
             byName[old.name]?.remove(id)
@@ -178,7 +179,7 @@ struct TenantRecords {
             if tenant.fields != base { untidy.insert(id) }
             if !document.conflicts.isEmpty { contested.insert(id) }
         }
-        order.insert((tenant.created, id), at: order.lastIndex { $0 < (tenant.created, id) }.map { $0 + 1 } ?? 0)
+        order.append((tenant.created, id))
         entries[id] = (tenant, Result { () throws(Refusal) in try tenant.config() })
         byName[tenant.name, default: []].insert(id)
         shareSuspension(of: tenant.name, map)
