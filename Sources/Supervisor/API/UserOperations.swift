@@ -64,7 +64,7 @@ struct UserOperations: OperationSource {
                 "changeUser", .patch("users/{name}"), audit: "user.change", parameters: [.ifMatch],
                 "Change some settings of a user. It needs no new token.", run: change),
             Operation(
-                "grantReach", .post("users/{name}/reach"), audit: "user.reach",
+                "grantReach", .post("users/{name}/reach"), audit: "user.reach", parameters: [.ifMatch],
                 "Add reach for a limited time. A PATCH with reach removes it, and a PUT leaves it.", run: grantReach),
             Operation(
                 "revokeUser", .delete("users/{name}"), audit: "user.revoke", parameters: [.ifMatch],
