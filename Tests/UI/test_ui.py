@@ -16,6 +16,7 @@ from pathlib import Path
 
 import jwt
 import pytest
+from forms import assert_fits
 from PIL import Image
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.by import By
@@ -135,6 +136,27 @@ upstream: {{auth: {{hmac_secret_key: "{SECRET}"}}}}
     assert [(row["Name"], row["Type"], row["Endpoint"], row["State"]) for row in browser.rows("routes")] == [
         ("fixed.test/api", "route", "api", "configured"), ("shop.test", "host", "shop", "active")]
     peers.call(agent.abort())
+
+
+def test_a_routes_plan_has_its_shares_its_order_and_who_is_left_out(browser, new_node):
+    api = {"host": "api.test", "endpoint_id": "api", "split": {"api-next": 10, "api-staff": 5}, "fallback": ["api-west", "api-east"]}
+    api |= {"by_header": {"name": "X-Beta", "values": {"<img/src=x>": "api-next"}}, "unavailable": "<h1>Back soon</h1>"}
+    others = [{"path": "/v1", "rewrite": "/legacy"}, {"path": "/old", "redirect": "https://example.test/new"}, {"path": "/plain"}]
+    routes = [api, *({"host": "api.test", "endpoint_id": "api", **keys} for keys in others)]
+    rules = [{"match": "api-staff", "access": {"allow": ["192.0.2.0/24"]}}]
+    browser.get(page_of(new_node(config=json.dumps({"proxy": {"routes": routes}, "rules": rules}))))
+    browser.wait(lambda: len(browser.rows("routes")) == 4, "the routes")
+    plans = {row["Name"]: row["Plan"] for row in browser.rows("routes")}
+    for part in "api 90 %, api-next 10 %", "api, then api-west, then api-east", "api-staff is left out: its rule", "<img/src=x>":
+        assert part in plans["api.test"]
+    assert "/legacy" in plans["api.test/v1"] and "https://example.test/new" in plans["api.test/old"] and not plans["api.test/plain"]
+    assert not browser.find_elements(By.CSS_SELECTOR, "#routes img")
+    assert_fits(browser, "routes")
+    phone = {"width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", phone)
+    edges = browser.execute_script("return [...document.querySelectorAll('#routes td')].map((one) => one.getBoundingClientRect().right)")
+    browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+    assert max(edges) <= phone["width"]
 
 
 def test_certificates(browser, new_node, peers, tmp_path):

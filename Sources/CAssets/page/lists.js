@@ -29,6 +29,6 @@ export function routeTable(section) {
     { name: "Endpoint", value: (row) => endpointKey(row), text: label, kind: () => "name", title: label, link: endpointLink },
     { name: "Plan", value: (row) => row.plan ?? "", kind: () => "cause" },
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${moment(row.held_until)}` : "" },
-    { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
+    { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds), kind: () => "minor" },
   ], { searched: (row) => [row.name, label(row), row.state, row.plan ?? ""], empty: "There are no routes, and no agent has claimed a host or port." });
 }
