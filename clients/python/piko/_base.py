@@ -17,7 +17,8 @@ log = logging.getLogger("piko")
 
 def printable(text: object) -> str:
     """Servers and visitors must not control the user's terminal."""
-    return "".join(character if character.isprintable() else "?" for character in str(text))
+    whole = str(text)
+    return whole if whole.isprintable() else "".join(character if character.isprintable() else "?" for character in whole)
 
 
 def json_object(data: bytes) -> dict[str, Any]:

@@ -9,6 +9,8 @@ import abc
 import asyncio
 import concurrent.futures
 import contextlib
+import errno
+import re
 import socket
 import ssl
 import struct
@@ -24,6 +26,9 @@ T = TypeVar("T")
 Address = tuple[Any, ...]
 
 PIECE_BYTES = 64 * 1024
+# A socket lets other tasks run after this many reads, or after a quarter of a piece.
+READS_IN_A_ROW = 8
+BLANK_LINE = re.compile(rb"\n\r?\n")
 # How long the last bytes of a connection may make no progress.
 STALL_SECONDS = 60
 # From macOS's sys/socket.h.
@@ -68,7 +73,12 @@ async def together(*work: Coroutine[Any, Any, None], until: str = asyncio.FIRST_
 
 async def within(seconds: float, work: Awaitable[T]) -> T:
     try:
-        return await asyncio.wait_for(work, seconds)
+        if sys.version_info >= (3, 11):
+            # This needs no task.
+            async with asyncio.timeout(seconds):
+                return await work
+        else:
+            return await asyncio.wait_for(work, seconds)
     except asyncio.TimeoutError:
         raise Error(f"no answer within {seconds:g} s") from None
 
@@ -104,7 +114,7 @@ class Channel(abc.ABC):
         return data
 
     async def read_exactly(self, count: int) -> bytes:
-        data = b""
+        data, self._unread = self._unread[:count], self._unread[count:]
         while len(data) < count:
             data += await self.read_some(count - len(data))
         return data
@@ -119,6 +129,18 @@ class Channel(abc.ABC):
         line, _, rest = data.partition(b"\n")
         self._unread = rest + self._unread
         return line.removesuffix(b"\r")
+
+    async def read_paragraph(self, most: int) -> bytes:
+        """Returns the lines before the next blank one, with their endings."""
+        data = bytearray(b"\n")
+        searched = 0
+        while not (end := BLANK_LINE.search(data, searched)):
+            if len(data) > most:
+                raise Error("a head is too long")
+            searched = max(0, len(data) - 2)
+            data += await self.read_some(most + 1 - len(data))
+        self._unread = bytes(data[end.end():]) + self._unread
+        return bytes(data[1:end.start() + 1])
 
 
 def set_reset_on_close(connection: socket.socket, resets: bool) -> None:
@@ -136,6 +158,9 @@ class Socket(Channel):
         self.peer = peer
         self._socket = connection
         self._was_reset = False
+        self._reads_left = READS_IN_A_ROW
+        # The latest wait for bytes. It is set while the loop watches the socket.
+        self._piece: asyncio.Future[bytes] | None = None
         connection.setblocking(False)
         with contextlib.suppress(OSError):
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -174,11 +199,43 @@ class Socket(Channel):
 
     async def _receive(self) -> bytes:
         # A socket that always has bytes would otherwise keep the loop to itself.
-        await asyncio.sleep(0)
-        data = await asyncio.get_running_loop().sock_recv(self._socket, PIECE_BYTES)
+        if not self._reads_left:
+            self._reads_left = READS_IN_A_ROW
+            await asyncio.sleep(0)
+        data = await self._recv()
+        self._reads_left = self._reads_left - 1 if len(data) < PIECE_BYTES // 4 else 0
         if not data and self._was_reset:
             raise Error("the connection was reset")
         return data
+
+    async def _recv(self) -> bytes:
+        loop = asyncio.get_running_loop()
+        if sys.platform == "win32":
+            return await loop.sock_recv(self._socket, PIECE_BYTES)
+        # sock_recv would register the socket anew for each wait, which costs more than the read.
+        try:
+            return self._socket.recv(PIECE_BYTES)
+        except BlockingIOError:
+            pass
+        if self._piece is None:
+            loop.add_reader(self._socket.fileno(), self._deliver)
+        self._piece = loop.create_future()
+        return await self._piece
+
+    def _deliver(self) -> None:
+        if self._piece is None or self._piece.done():
+            return self._unregister()
+        try:
+            self._piece.set_result(self._socket.recv(PIECE_BYTES))
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            self._piece.set_exception(error)
+
+    def _unregister(self) -> None:
+        if self._piece is not None:
+            self._piece.get_loop().remove_reader(self._socket.fileno())
+            self._piece = None
 
     async def write(self, data: bytes) -> None:
         try:
@@ -199,6 +256,7 @@ class Socket(Channel):
             self._socket.shutdown(socket.SHUT_WR)
 
     def close(self, *, is_clean: bool) -> None:
+        self._unregister()
         self.reset_on_close(not is_clean)
         self._socket.close()
 
@@ -221,8 +279,10 @@ class TLS(Channel):
 
     async def _receive(self) -> bytes:
         while True:
-            with contextlib.suppress(ssl.SSLWantReadError):
+            try:
                 return self._session.read(PIECE_BYTES)
+            except ssl.SSLWantReadError:
+                pass
             self._incoming.write(await self._inner.read_some())
 
     async def write(self, data: bytes) -> None:
@@ -280,8 +340,27 @@ def family_of(host: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in host else socket.AF_INET
 
 
-async def dial(host: str, port: int) -> Socket:
-    return await dial_any(await resolve(host, port))
+async def dial(address: Address) -> Socket:
+    connection = socket.socket(family_of(address[0]))
+    try:
+        connection.setblocking(False)
+        await _connect(connection, address)
+    except BaseException:
+        connection.close()
+        raise
+    return Socket(connection, address)
+
+
+async def _connect(connection: socket.socket, address: Address) -> None:
+    # Linux completes a connection on loopback at once, which saves two turns of the loop.
+    if sys.platform == "linux":
+        with contextlib.suppress(BlockingIOError):
+            connection.connect(address)
+    try:
+        await asyncio.get_running_loop().sock_connect(connection, address)
+    except OSError as error:
+        if error.errno != errno.EISCONN:
+            raise
 
 
 async def dial_any(addresses: list[Address], failed_at: Callable[[Address], float] = lambda _: 0, *, races: bool = False) -> Socket:
@@ -291,15 +370,7 @@ async def dial_any(addresses: list[Address], failed_at: Callable[[Address], floa
     """
     addresses = sorted(addresses, key=failed_at)
     families: set[socket.AddressFamily] = set()
-    sockets: list[socket.socket] = []
-    attempts: list[asyncio.Task[tuple[socket.socket, Address]]] = []
-
-    async def attempt(address: Address) -> tuple[socket.socket, Address]:
-        connection = socket.socket(family_of(address[0]))
-        sockets.append(connection)
-        connection.setblocking(False)
-        await asyncio.get_running_loop().sock_connect(connection, address)
-        return connection, address
+    attempts: list[asyncio.Task[Socket]] = []
 
     def delay_of(address: Address) -> float:
         is_demoted = failed_at(address) > max(0, time.monotonic() - DEMOTION_SECONDS)
@@ -312,21 +383,25 @@ async def dial_any(addresses: list[Address], failed_at: Callable[[Address], floa
         while addresses or not all(task.done() for task in attempts):
             if addresses:
                 families.add(family_of(addresses[0][0]))
-                attempts.append(spawn(attempt(addresses.pop(0))))
+                attempts.append(spawn(dial(addresses.pop(0))))
             delay = delay_of(addresses[0]) if addresses else None
             running = [task for task in attempts if not task.done()]
             done, _ = await asyncio.wait(running, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 if not task.exception():
-                    connection, address = task.result()
-                    sockets.remove(connection)
-                    return Socket(connection, address)
+                    attempts.remove(task)
+                    return task.result()
         error = attempts[0].exception()
         raise Error("connection refused" if isinstance(error, ConnectionRefusedError) else str(error))
     finally:
-        await cancel(attempts)
-        for connection in sockets:
-            connection.close()
+        for task in attempts:
+            task.add_done_callback(_close_loser)
+            task.cancel()
+
+
+def _close_loser(attempt: asyncio.Task[Socket]) -> None:
+    if not attempt.cancelled() and not attempt.exception():
+        attempt.result().close(is_clean=True)
 
 
 async def copy(source: Channel, sink: Channel) -> None:

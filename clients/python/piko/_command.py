@@ -23,6 +23,7 @@ from ._loop import run
 from ._server import Connector, Role, Server, split_tenant
 
 GRACE_SECONDS = 60
+LOG_PAUSE_SECONDS = 0.02
 LOG_LINES_MAX = 1000
 # macOS starts programs with 256.
 OPEN_FILES = 10_000
@@ -173,13 +174,23 @@ class Console(logging.Handler):
     def _write(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                os.write(2, self._lines.get().encode(os.device_encoding(2) or "utf-8", "replace"))
-                self._lines.task_done()
+                lines = [self._lines.get()]
+                lines += [self._lines.get() for _ in range(self._lines.qsize())]
+                text = "".join(lines).encode(os.device_encoding(2) or "utf-8", "replace")
+                while text:
+                    text = text[os.write(2, text):]
+                for _ in lines:
+                    self._lines.task_done()
+                # Waking this thread costs more than a line, so a busy share's lines gather meanwhile.
+                time.sleep(LOG_PAUSE_SECONDS)
 
 
 def _prepare_process() -> None:
     log.addHandler(Console())
     log.setLevel(logging.INFO)
+    # The lines show none of these facts. See "Optimization" in Python's Logging HOWTO.
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
+    logging._srcfile = None
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")

@@ -32,7 +32,8 @@ class HostAdvice:
         if self._has_accepted_origin:
             return False
         is_get = request.line.startswith("GET ")
-        is_same_origin = bool(_own_origin(request).fullmatch(request.get("Origin")))
+        origin = request.get("Origin")
+        is_same_origin = bool(origin and _own_origin(request).fullmatch(origin))
         if status < 300:
             self._has_served = True
             self._has_accepted_origin = is_same_origin and (status == 101 or not is_get)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
 
 from ._base import Error
 from ._channel import Channel
@@ -14,26 +13,29 @@ FIELD = re.compile(r"([-!#$%&'*+.^_`|~0-9A-Za-z]+):([^\r\0]*)")
 SPACED_FIELD = re.compile(FIELD.pattern.replace("):(", r")[ \t]+:("))
 STATUS_LINE = re.compile(r"HTTP/1\.[01] ([0-9]{3})( [^\r]*)?")
 REQUEST_LINE = re.compile(r"[!-~]+ [^\0- ]+ HTTP/1\.[01]")
+# A repeated field must have the same value.
+LENGTH = re.compile(r"([0-9]{1,19})(?:[ \t]*,[ \t]*\1)*")
 CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,16})[ \t]*(;[^\r]*)?")
 
 
-@dataclass
 class Head:
-    line: str
-    fields: list[tuple[str, str]]
+    def __init__(self, line: str, fields: list[tuple[str, str]]) -> None:
+        self.line = line
+        self.fields = fields
+        # The values by lower-case name, and the fields that they were taken from.
+        self._values: dict[str, str] = {}
+        self._indexed: list[tuple[str, str]] = []
 
     @classmethod
     async def read(cls, channel: Channel, first_line: re.Pattern[str]) -> Head:
         head = cls((await channel.read_line()).decode("latin-1"), [])
         if not first_line.fullmatch(head.line):
             raise Error("the peer does not speak HTTP/1.1")
-        room = HEAD_BYTES_MAX
-        while line := await channel.read_line(room):
-            room -= len(line)
-            field = FIELD.fullmatch(line.decode("latin-1"))
+        for line in (await channel.read_paragraph(HEAD_BYTES_MAX)).decode("latin-1").replace("\r\n", "\n").split("\n")[:-1]:
+            field = FIELD.fullmatch(line)
             if not field and first_line is not STATUS_LINE:
                 raise Error("a header is malformed")
-            if field := field or _sloppy_field(line.decode("latin-1")):
+            if field := field or _sloppy_field(line):
                 head.fields.append((field[1], field[2].strip(" \t")))
         return head
 
@@ -47,26 +49,46 @@ class Head:
 
     @property
     def length(self) -> int | None:
-        values = {value.strip() for value in self.get("Content-Length").split(",")}
-        if values == {""}:
+        text = self.get("Content-Length")
+        if not text.strip(", \t"):
             return None
-        if len(values) > 1 or not re.fullmatch("[0-9]{1,19}", min(values)):
+        if not (match := LENGTH.fullmatch(text)):
             raise Error("Content-Length is malformed")
-        return int(min(values))
+        return int(match[1])
 
     def get(self, name: str) -> str:
         """All values of the field, with commas between them."""
-        return ", ".join(value for key, value in self.fields if key.lower() == name.lower())
+        return self._index().get(name.lower(), "")
+
+    def has(self, name: str) -> bool:
+        return name.lower() in self._index()
+
+    def copy(self) -> Head:
+        head = Head(self.line, self.fields.copy())
+        head._values, head._indexed = self._values, self._indexed
+        return head
+
+    def _index(self) -> dict[str, str]:
+        if self._indexed != self.fields:
+            self._indexed = self.fields.copy()
+            values: dict[str, str] = {}
+            for name, value in self.fields:
+                key = name.lower()
+                values[key] = f"{values[key]}, {value}" if key in values else value
+            self._values = values
+        return self._values
 
     def remove(self, name: str) -> None:
-        self.fields = [field for field in self.fields if field[0].lower() != name.lower()]
+        if self.has(name):
+            name = name.lower()
+            self.fields = [field for field in self.fields if field[0].lower() != name]
 
     def replace(self, name: str, value: str) -> None:
         self.remove(name)
         self.fields.append((name, value))
 
     def __bytes__(self) -> bytes:
-        lines = [self.line, *(f"{name}: {value}" for name, value in self.fields), "", ""]
+        lines = [self.line, *map(": ".join, self.fields), "", ""]
         return "\r\n".join(lines).encode("latin-1")
 
 

@@ -11,7 +11,7 @@ import re
 from http import HTTPStatus
 
 from ._base import Error, log, printable
-from ._channel import Channel, copy, dial, relay, together, within
+from ._channel import HEAD_START_SECONDS, Channel, Socket, copy, dial, dial_any, relay, resolve, together, within
 from ._host_header import HostAdvice, covers, loop_hint, restore_cookies, restore_redirects, rewrite_origin
 from ._http import REQUEST_LINE, STATUS_LINE, Head, body
 from ._server import URL
@@ -37,6 +37,7 @@ class TCPService:
 
     def __init__(self, address: int | str) -> None:
         self.address = local_address(address)
+        self._first_address_works = False
         if not self.address.port:
             raise ValueError("no service has port 0; name the port that it listens on")
 
@@ -45,15 +46,36 @@ class TCPService:
 
     async def _dial(self, stream: Stream) -> Channel:
         try:
-            stream.service = await within(DIAL_SECONDS, dial(self.address.host, self.address.port))
+            stream.service = await self._connect()
             return stream.service
         except OSError as error:
             log.warning("Cannot reach %s: %s. Start the service, or check its address.", self.address.host_and_port, error)
             raise
 
+    async def _connect(self) -> Socket:
+        # A race of addresses costs more than a connection, so it is skipped while the first address works.
+        if self._first_address_works:
+            try:
+                return await within(HEAD_START_SECONDS, self._dial_first())
+            except OSError as error:
+                # A service that has accepted and reset the connection must not get it twice.
+                if isinstance(error, ConnectionError) and not isinstance(error, ConnectionRefusedError):
+                    raise
+        self._first_address_works = False
+        return await within(DIAL_SECONDS, self._race())
+
+    async def _dial_first(self) -> Socket:
+        return await dial((await resolve(self.address.host, self.address.port))[0])
+
+    async def _race(self) -> Socket:
+        addresses = await resolve(self.address.host, self.address.port)
+        connection = await dial_any(addresses)
+        self._first_address_works = connection.peer == addresses[0]
+        return connection
+
 
 class HTTPService(TCPService):
-    """A stream carries one request. The server would otherwise reuse it for other visitors."""
+    """The server reuses a stream for other visitors, so each request is parsed, checked and given its own connection to the service."""
 
     def __init__(self, address: int | str, basic_auth: str | None, host_header: str | None) -> None:
         super().__init__(address)
@@ -69,20 +91,28 @@ class HTTPService(TCPService):
         self.offer = "kind=http,guard=password,others=guarded" if basic_auth else "kind=http"
 
     async def serve(self, stream: Stream) -> None:
-        exchange = Exchange(self, stream, await Head.read(stream, REQUEST_LINE))
-        if not self._admits(exchange.request):
-            await exchange.refuse(401, "user name and password, or API key, missing or wrong", CHALLENGE)
-        else:
-            try:
-                connection = await self._dial(stream)
-            except OSError:
-                await exchange.refuse(502, "upstream unreachable", ("x-piko-cause", "service_unreachable"))
-            else:
-                await exchange.run(connection)
+        while await self._answer(stream, await Head.read(stream, REQUEST_LINE)):
+            if not await stream.wait_for_request():
+                await stream.finish()
+                break
         # A reset could overtake the response, so the server closes first.
         while await stream.read():
             pass
         stream.close(is_clean=True)
+
+    async def _answer(self, stream: Stream, request: Head) -> bool:
+        """Returns whether the stream can carry another request."""
+        exchange = Exchange(self, stream, request)
+        if not self._admits(request):
+            await exchange.refuse(401, "user name and password, or API key, missing or wrong", CHALLENGE)
+            return False
+        try:
+            connection = await self._dial(stream)
+        except OSError:
+            await exchange.refuse(502, "upstream unreachable", ("x-piko-cause", "service_unreachable"))
+            return False
+        await exchange.run(connection)
+        return exchange.keeps_stream
 
     def _admits(self, request: Head) -> bool:
         if self._credentials is None:
@@ -101,22 +131,25 @@ class HTTPService(TCPService):
         return scheme.lower() == "bearer" and self._is_key(given.lstrip(" "))
 
     def adapt_request(self, request: Head) -> Head:
-        head = Head(request.line, list(request.fields))
+        head = request.copy()
         if self._credentials:
             # Basic credentials and the application's own tokens pass on.
             head.remove(KEY_FIELD)
             head.fields = [(name, value) for name, value in head.fields if name.lower() != "authorization" or not self._is_bearer_key(value)]
-        head.replace("Connection", "Upgrade" if head.get("Upgrade") else "close")
+        head.replace("Connection", "Upgrade" if request.get("Upgrade") else "close")
         if self._host:
             if self._rewrites_origin:
                 rewrite_origin(head, self._host)
             head.replace("Host", self._host)
         return head
 
-    def adapt_response(self, response: Head, request: Head) -> None:
+    def adapt_response(self, response: Head, request: Head, *, keeps_stream: bool) -> None:
         response.remove("x-piko-node")
         if response.status >= 200:
-            response.fields.append(("Connection", "close"))
+            if keeps_stream:
+                response.remove("Connection")
+            else:
+                response.fields.append(("Connection", "close"))
             if self._credentials:
                 keep_private(response)
         if not self._host and self._advice.is_due(request, response.status):
@@ -127,7 +160,10 @@ class HTTPService(TCPService):
 
     def restore_host(self, response: Head, request: Head) -> str | None:
         """Puts the public host into redirects and cookies. Returns the remedy if a redirect would then loop."""
-        public, location = request.get("Host"), response.get("Location")
+        location = response.get("Location")
+        if not (location or response.get("Refresh") or response.get("Set-Cookie")):
+            return None
+        public = request.get("Host")
         # A redirect to loopback can mean the visitor's machine.
         if not self.address.is_loopback:
             restore_redirects(response, self.address.authority, public)
@@ -145,6 +181,15 @@ def keep_private(response: Head) -> None:
     response.fields.append(("Cache-Control", "private"))
 
 
+def is_plain(response: Head) -> bool:
+    """Whether the server must find the response's end where we do. Otherwise its rest could reach the stream's next visitor."""
+    if not response.line.startswith("HTTP/1.1") or response.get("Connection").lower() not in ("", "close"):
+        return False
+    if response.has("Transfer-Encoding"):
+        return False
+    return response.get("Content-Length").isdecimal() if response.has("Content-Length") else response.status in (204, 304)
+
+
 class Exchange:
     """One request and its response."""
 
@@ -153,6 +198,9 @@ class Exchange:
         self._method, self._target, _ = request.line.split(" ")
         self._service = service
         self._stream = stream
+        self.keeps_stream = False
+        # Only the head goes to the service.
+        self._is_bare = not (request.has("Upgrade") or request.has("Transfer-Encoding") or request.length)
         self._has_status = asyncio.Event()
         self._is_upgraded = False
         self._is_request_whole = False
@@ -168,12 +216,16 @@ class Exchange:
 
     async def run(self, connection: Channel) -> None:
         try:
-            await together(self._upload(connection), self._download(connection))
+            await connection.write(bytes(self._service.adapt_request(self.request)))
+            if self._is_bare:
+                self._is_request_whole = True
+                await self._download(connection)
+            else:
+                await together(self._upload(connection), self._download(connection))
         finally:
             connection.close(is_clean=self._is_request_whole and self._is_response_whole)
 
     async def _upload(self, connection: Channel) -> None:
-        await connection.write(bytes(self._service.adapt_request(self.request)))
         async for data in body(self._stream, self.request, is_request=True):
             # A service may answer and close without reading the body.
             with contextlib.suppress(OSError):
@@ -193,7 +245,9 @@ class Exchange:
         if hint := self._service.restore_host(response, self.request):
             log.warning("%s redirects in a loop: %s", self._service.address.host_and_port, hint)
             return await self.refuse(502, "the service redirects in a loop", ("x-piko-hint", hint))
-        self._service.adapt_response(response, self.request)
+        is_persistent = self.request.line.endswith("1.1") and not self.request.get("Connection")
+        self.keeps_stream = self._is_bare and is_persistent and is_plain(response)
+        self._service.adapt_response(response, self.request, keeps_stream=self.keeps_stream)
         await self._begin_response(response)
         if self._is_upgraded:
             await copy(connection, self._stream)
@@ -201,7 +255,8 @@ class Exchange:
             if self._method != "HEAD" and response.status not in (204, 304):
                 async for data in body(connection, response):
                     await self._stream.write(data)
-            await self._stream.finish()
+            if not self.keeps_stream:
+                await self._stream.finish()
         self._is_response_whole = True
 
     async def _final_response(self, connection: Channel) -> Head:
@@ -217,5 +272,5 @@ class Exchange:
         self._is_upgraded = response.status == 101
         self._has_status.set()
         # Queries often hold secrets.
-        log.info("%d %s %s", response.status, self._method[:20], printable(re.split("[?;]", self._target)[0][:200]))
+        log.info("%d %s %s", response.status, self._method[:20], printable(self._target[:200].partition("?")[0].partition(";")[0]))
         await self._stream.write(bytes(response))

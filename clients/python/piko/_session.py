@@ -22,7 +22,7 @@ SYN, ACK, FIN, RST = 1, 2, 4, 8
 STREAMS_MAX = 1024
 # Data waits long before this. Only a server that pings and never reads gets there.
 UNSENT_BYTES_MAX = 4 * 1024 * 1024
-# The value of the ping behind our go-away. No stream follows its answer.
+# The value of the ping behind our go-away. No stream or request follows its answer.
 LAST_PING = 1
 
 # In seconds of silence from the server.
@@ -83,6 +83,14 @@ class Stream(Channel):
     def is_sending(self) -> bool:
         """Whether the service's bytes wait for room, or its last ones may be on their way."""
         return self._is_writing or self._has_finished
+
+    async def wait_for_request(self) -> bool:
+        """Rests between two requests. Returns False if no other will come."""
+        await self._wait(lambda: self._unread or self._inbox or self._peer_has_finished or not self._session.expects_streams)
+        return bool(self._unread or self._inbox)
+
+    def wake(self) -> None:
+        self._changed.set()
 
     def end_task(self) -> None:
         self.close(is_clean=False)
@@ -151,6 +159,7 @@ class Session:
         # Set when the server has asked us to leave, is silent or is gone.
         self.needs_successor = asyncio.Event()
         self.takes_calls = False
+        self.expects_streams = True
         self.has_cut_streams = False
         self.has_lost_bytes = False
         self.sent_bytes = 0
@@ -165,7 +174,6 @@ class Session:
         self._has_room = asyncio.Event()
         self._silence = 0
         self._is_retired = False
-        self._expects_streams = True
         self.task = spawn(self._run())
 
     def send(self, kind: Frame, flags: int, number: int, length: int, data: bytes = b"") -> None:
@@ -234,7 +242,7 @@ class Session:
             await asyncio.gather(*(stream.task for stream in streams if stream.task), return_exceptions=True)
 
     async def _write(self) -> None:
-        while self._expects_streams or self._streams or self._unsent:
+        while self.expects_streams or self._streams or self._unsent:
             await self._has_work.wait()
             self._has_work.clear()
             data = bytes(self._unsent)
@@ -286,8 +294,10 @@ class Session:
         if flags & SYN:
             self.send(Frame.PING, ACK, 0, value)
         elif value == LAST_PING:
-            self._expects_streams = False
+            self.expects_streams = False
             self._has_work.set()
+            for stream in self._streams.values():
+                stream.wake()
 
     def _accept(self, number: int) -> None:
         if number in self._streams:
