@@ -50,6 +50,18 @@ def printed_words(bench: Bench, *words: object) -> list[str]:
     return shlex.split(next(line for line in done.stdout.splitlines() if "--token" in line))
 
 
+def invite(bench: Bench, user: str, state: Path, *flags: object) -> str:
+    """The new user's token."""
+    words = printed_words(bench, "users", "invite", user, *flags, "--server.control-socket", state.with_suffix(".sock"))
+    return words[words.index("--token") + 1].partition("~")[0]
+
+
+def agent_flags(bench: Bench, user: str, state: Path, port: int, *invite_flags: object) -> list[object]:
+    """Invites the user, and returns the flags with which either client reaches the node on loopback."""
+    flags: list[object] = ["--connect.url", f"https://{DOMAIN}:{port}", "--connect.token", invite(bench, user, state, *invite_flags)]
+    return [*flags, "--connect.tls.root-cas", peer_tls.make_certificate(bench.folder)]
+
+
 def wait_for_route(bench: Bench, address: str, port: int, host: str) -> None:
     """Gossip brings the route to the first node."""
     context = ssl.create_default_context(cafile=peer_tls.make_certificate(bench.folder))
@@ -96,10 +108,9 @@ class Deployment:
         return node
 
     def start_agent(self, bench: Bench, user: str, state: Path, url: str, **keys: object) -> Program:
-        words = printed_words(bench, "users", "invite", user, "--server.control-socket", state.with_suffix(".sock"))
         tls = {"root_cas": str(peer_tls.make_certificate(bench.folder)), "server_name": DOMAIN}
         config = {
-            "connect": {"url": url, "token": words[words.index("--token") + 1].partition("~")[0], "tls": tls},
+            "connect": {"url": url, "token": invite(bench, user, state), "tls": tls},
             "listeners": [{"endpoint_id": host.partition(".")[0], "addr": f"127.0.0.1:{bench.service_port}", **keys} for host in hosts(user)],
         }
         config["listeners"] = list(config["listeners"]) * self.replicas

@@ -83,6 +83,15 @@ def build_release(root=ROOT):
     return Path(subprocess.run([*command, "--show-bin-path"], cwd=root, check=True, capture_output=True, text=True).stdout.strip())
 
 
+def unpack_previous_release(folder: Path, *paths: str) -> None:
+    """Its sources, or only these."""
+    archive = subprocess.run(["git", "-C", ROOT, "archive", PREVIOUS_RELEASE, *paths], capture_output=True)
+    if archive.returncode != 0:
+        raise Failure("this clone lacks the previous release. Run git fetch --unshallow.")
+    folder.mkdir(exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+
+
 def build_previous_release() -> Path:
     """The folder of its programs, which are built once."""
     folder = ROOT / ".build" / "earlier" / PREVIOUS_RELEASE
@@ -92,10 +101,7 @@ def build_previous_release() -> Path:
     with open(folder / "build-lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not finished.exists():
-            archive = subprocess.run(["git", "-C", ROOT, "archive", PREVIOUS_RELEASE], capture_output=True)
-            if archive.returncode != 0:
-                raise Failure("this clone lacks the previous release. Run git fetch --unshallow, or name its programs with --earlier.")
-            subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+            unpack_previous_release(folder)
             build_release(folder)
             finished.touch()
     return folder / ".build" / "release"

@@ -4,6 +4,7 @@ import json
 import subprocess
 from pathlib import Path
 
+SYSTEM_CAS = Path("/etc/ssl/certs/ca-certificates.crt")
 CIPHER = "TLS_AES_128_GCM_SHA256"
 
 
@@ -15,6 +16,22 @@ def make_certificate(folder: Path) -> Path:
         command += ["-addext", "subjectAltName=DNS:localhost,DNS:piko.localhost,DNS:*.piko.localhost,IP:127.0.0.1", "-keyout", "-"]
         path.write_bytes(subprocess.run(command, check=True, capture_output=True).stdout)
     return path
+
+
+def system_bundle(certificate: Path) -> Path:
+    """A copy of the system's CAs that also has the certificate."""
+    bundle = certificate.with_name("bundle.pem")
+    bundle.write_text(SYSTEM_CAS.read_text() + certificate.read_text())
+    return bundle
+
+
+def system_trusting(certificate: Path) -> list[str]:
+    """The variables of a system that has the certificate among its CAs, in its bundle and in its hashed folder."""
+    folder = certificate.with_name("hashed")
+    folder.mkdir(exist_ok=True)
+    (folder / "own.pem").write_text(certificate.read_text())
+    subprocess.run(["openssl", "rehash", folder], check=True)
+    return [f"SSL_CERT_FILE={system_bundle(certificate)}", f"SSL_CERT_DIR={folder}"]
 
 
 def envoy_socket(kind: str, context: dict[str, object]) -> str:

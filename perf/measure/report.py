@@ -23,7 +23,7 @@ HEADINGS = {
     "p50_ms": ("p50 ms", 1), "longest_ms": ("longest ms", 1), "turns_over_5_ms": ("turns > 5 ms", 0), "kilobytes": ("kB", 0),
     "descriptors": ("server fds", 0), "server_mb": ("server MB", 1), "agent_mb": ("agent MB", 1),
     "agent_connections": ("agent conns", 0), "packets": ("packets/request", 2), "relayed": ("relayed %", 1),
-    "downloads_kb_s": ("downloads kB/s", 0), "start_ms": ("start ms", 1), "connected_ms": ("connected ms", 1),
+    "downloads_kb_s": ("downloads kB/s", 0), "cpu_ms": ("CPU ms", 1), "start_ms": ("start ms", 1), "connected_ms": ("connected ms", 1),
 }
 
 

@@ -8,7 +8,7 @@ reported as failed there; the others go on.
 from argparse import Namespace
 from itertools import count
 
-from . import balancer, delays, deployed, far_nodes, footprint, loads, production
+from . import balancer, delays, deployed, far_nodes, footprint, loads, production, python_share, stdio, tunnels
 from .processes import Failure
 
 PEERS = ["direct", "haproxy", "nginx", "envoy"]
@@ -226,6 +226,7 @@ def main_rows(options):
 
 ALL = {"production": production.Production, "quiet": production.Quiet, "deployed": deployed.Deployed,
        "zero-copy": deployed.ZeroCopy, "delays": delays.Delays, "lossy": delays.Lossy, "far-nodes": far_nodes.FarNodes,
-       "balancer": balancer.Balancer,
+       "balancer": balancer.Balancer, "tunnels": tunnels.Tunnels, "mixed-tcp": tunnels.MixedTCP,
+       "python": python_share.PythonShare, "stdio": stdio.Stdio,
        "tcp-bulk": tcp_bulk, "tcp-pingpong": tcp_pingpong, "http-small": http_small, "http-latency": http_latency, "http-body": http_body,
        "http-post": http_post, "https": https, "scaling": scaling, "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}
