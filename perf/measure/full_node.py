@@ -23,12 +23,20 @@ def stored(kind: str, name: str, value: object) -> bytes:
     return bytes(record(name, json.dumps(value).encode(), kind=kind))
 
 
-def stored_owners(scale: float) -> Iterator[bytes]:
+def tenant_secret(key: str, number: int) -> str:
+    return f"the secret for {key} of the tenant t{number}"
+
+
+def stored_tenants(scale: float) -> Iterator[bytes]:
     """Adding them through the API would take many minutes. This leaves room for those that the changes add."""
     for number in range(int(4_096 * scale) - ROUNDS):
-        keys = {port: {"hmac_secret_key": f"the secret for {port} of the tenant t{number}"} for port in ("auth", "proxy_auth")}
+        keys = {port: {"hmac_secret_key": tenant_secret(port, number)} for port in ("auth", "proxy_auth")}
         settings = {"domains": [f"t{number}.example.com"], "limits": {"max_tunnels": 20}, **keys}
         yield stored("tenant", f"1{number:015x}", {"name": f"t{number}", "created": 1, "note": "", "settings": settings})
+
+
+def stored_owners(scale: float) -> Iterator[bytes]:
+    yield from stored_tenants(scale)
     for number in range(int(10_000 * scale) - ROUNDS - 1):
         user = f"2{number:015x}"
         yield stored("user", user, {"name": f"u{number}", "time": 1})
