@@ -3,7 +3,9 @@
 import re
 import shutil
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from .processes import Failure
 
@@ -13,6 +15,17 @@ TUNABLES = "glibc.cpu.x86_rep_movsb_threshold=0x10000000:glibc.cpu.x86_rep_stosb
 
 # Valgrind and vgdb name their pipes after these variables, and the supervisor hides them from its workers.
 SAME_ENVIRONMENT = ["env", *(f"--unset={name}" for name in ("USER", "LOGNAME", "HOST", "HOSTNAME", "TMPDIR"))]
+# The form of profile that `counts` reads.
+BY_ADDRESS = ["--dump-instr=yes", "--dump-line=no", "--compress-pos=no", "--compress-strings=no"]
+
+
+class Count(NamedTuple):
+    """How often one instruction has run."""
+
+    is_own: bool  # in the program with Swift's runtime, and not in libc or OpenSSL
+    function: str
+    address: int
+    times: int
 
 
 def install() -> None:
@@ -42,3 +55,17 @@ def instructions(folder: Path, pid: int) -> int:
     """How many that process has run so far."""
     command(pid, "dump")
     return sum(int(re.findall(r"\nsummary: (\d+)", path.read_text())[0]) for path in profiles(folder, pid))
+
+
+def counts(profile: Path) -> Iterator[Count]:
+    is_own, function, previous = False, "", ""
+    for line in profile.read_text().splitlines():
+        if line.startswith("ob="):
+            is_own = Path(line).name.startswith("piko-")
+        elif line.startswith("fn="):
+            function = line.removeprefix("fn=").partition("'")[0]
+        # The line after a call has the callee's total.
+        elif line.startswith("0x") and not previous.startswith("calls="):
+            address, times = line.split()
+            yield Count(is_own, function, int(address, 16), int(times))
+        previous = line

@@ -29,13 +29,13 @@ ISSUER_KEY = b"the key of the benchmark's issuer, 0123456789"
 
 
 class Counted(Deployment):
-    def __init__(self, *callgrind_flags: str, affinity: str = "off", is_named: bool = False, is_api: bool = False) -> None:
+    def __init__(self, affinity: str = "off", is_named: bool = False, is_api: bool = False) -> None:
         super().__init__(Namespace(workers=1))
         self.affinity = affinity
         self.is_named = is_named
         self.is_api = is_api
         self.replicas = 1 if affinity == "off" else 2
-        self.flags = ["--instr-atstart=no", "--trace-children=yes", "--trace-children-skip=*/piko", *callgrind_flags]
+        self.flags = ["--instr-atstart=no", "--trace-children=yes", "--trace-children-skip=*/piko", *callgrind.BY_ADDRESS]
 
     def launch(self, bench: Bench, command: str, *words: object) -> Program:
         counter = [*callgrind.prefix(bench.folder), *self.flags]
@@ -104,7 +104,7 @@ def apply(bench: Bench, system: System, settings: object) -> None:
 
 def counted_pids(system: System) -> dict[str, int]:
     [worker] = [pid for pid in system.roles["server"].members if b"piko-worker" in Path(f"/proc/{pid}/cmdline").read_bytes()]
-    return {"worker": worker, "agent": system.roles["agent"].pid}
+    return {"supervisor": system.roles["server"].pid, "worker": worker, "agent": system.roles["agent"].pid}
 
 
 def read_counts(bench: Bench, system: System) -> Figures:
