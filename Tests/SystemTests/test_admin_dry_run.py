@@ -20,3 +20,13 @@ def test_a_dry_run_in_the_query_changes_nothing(new_site):
             if not route.endswith("/dry-run"):
                 assert "nothing has changed" in api(method.upper(), f"{route}?dry_run=true", {}, status=400)["error"]
     assert api.names("tenants") == ["acme"]
+
+
+def test_a_dry_run_for_a_new_user_answers_with_every_required_field(new_site):
+    api = admin_of(new_site())
+    document = api("GET", "openapi.json")
+    for step in "ensure", "define":
+        answers = document["paths"][f"/api/v1/users/{{name}}/{step}/dry-run"]["post"]["responses"]
+        schema = answers["200"]["content"]["application/json"]["schema"]["$ref"].rpartition("/")[2]
+        required = set(document["components"]["schemas"][schema]["required"])
+        assert required - api("POST", f"users/ada/{step}/dry-run", {}).keys() == set()

@@ -188,8 +188,9 @@ struct UserOperations: OperationSource {
     /// The answer has the present settings.
     private func forecast<Input>(_ change: UserChange, _ call: Call<Input, UserDocument>, isChanged: Bool) throws(Refusal) {
         try store.check(call.name, change)
-        var answer = store.user(named: call.name).map { document($0, at: call.now) } ?? UserDocument()
-        answer.stored.name = call.name
+        var answer = UserDocument()
+        answer.stored = User(id: 0, name: call.name, created: 0).stored
+        if let user = store.user(named: call.name) { answer = document(user, at: call.now) }
         answer.receipt.isChanged = isChanged
         call.reply(answer)
     }
