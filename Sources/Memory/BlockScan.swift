@@ -80,6 +80,16 @@ public func endOfPlainValue(in bytes: Span<UInt8>, from start: Int, to end: Int)
     }
 }
 
+/// The end of a run without percent signs, semicolons and question marks.
+@inlinable @inline(__always)
+public func endOfPlainPath(in bytes: Span<UInt8>, from start: Int, to end: Int) -> Int {
+    firstStop(in: bytes, from: start, to: end) { block in
+        within(block, 0x25, 0x25) .| within(block, 0x3b, 0x3b) .| within(block, 0x3f, 0x3f)
+    } _: { byte in
+        byte == 0x25 || byte == 0x3b || byte == 0x3f
+    }
+}
+
 /// The end of a run of printable ASCII without quotes and backslashes.
 @inlinable @inline(__always)
 public func endOfPlainText(in bytes: Span<UInt8>, from start: Int, to end: Int) -> Int {

@@ -1,4 +1,4 @@
-// Compares long runs of bytes, such as tokens, sixteen at a time.
+// Compares and hashes long runs of bytes, such as tokens. An array of bytes would do both byte by byte.
 
 /// Whether both have the same bytes.
 public func areEqual(_ left: Span<UInt8>, _ right: Span<UInt8>) -> Bool {
@@ -7,6 +7,13 @@ public func areEqual(_ left: Span<UInt8>, _ right: Span<UInt8>) -> Bool {
     for block in 0..<blocks where sixteen(of: left, at: block * 16) != sixteen(of: right, at: block * 16) { return false }
     for index in blocks * 16..<left.count where left[index] != right[index] { return false }
     return true
+}
+
+/// A hash with this process's secret seed.
+public func seededHash(_ bytes: Span<UInt8>) -> Int {
+    var hasher = Hasher()
+    unsafe bytes.withUnsafeBytes { unsafe hasher.combine(bytes: $0) }
+    return hasher.finalize()
 }
 
 @inline(__always)

@@ -35,10 +35,6 @@ public struct FoldedToken: Equatable {
         }
     }
 
-    /// A hash for tokens of any length. Its highest bits are the best. A stranger can make it collide.
-    @inlinable @inline(__always)
-    public var mix: UInt64 { words.first &* 0x9e37_79b9_7f4a_7c15 &+ words.last &* 0xbf58_476d_1ce4_e5b9 }
-
     @inlinable @inline(__always)
     public static func == (left: FoldedToken, right: FoldedToken) -> Bool {
         left.words.first == right.words.first && left.words.middle == right.words.middle && left.words.last == right.words.last

@@ -31,11 +31,15 @@ public enum ChannelError: Error, Equatable {
 
 /// A two-way byte stream.
 open class Channel {
-    /// Who is told. Strong: a channel keeps its user alive until it is dead.
     #if !DEBUG
         @safe @exclusivity(unchecked)
     #endif
-    public final var delegate: ChannelDelegate?
+    @usableFromInline final var storedDelegate: ChannelDelegate?
+    /// Who is told. Strong: a channel keeps its user alive until it is dead.
+    @inlinable public final var delegate: ChannelDelegate? {
+        get { storedDelegate }
+        set { storedDelegate = newValue }
+    }
 
     /// Why Piko cut the channel, here or at its other end. Nil if a client or a service ended it, or if nobody knows.
     /// Set it before `abort`, or before the user is told of a failure. Only channels between workers and nodes pass it on.

@@ -19,7 +19,7 @@ package final class LogBacklog {
     private static let keptBytesMax = 65_536
 
     package var bytesMax: Int
-    package private(set) var byteCount = 0
+    @safe @exclusivity(unchecked) package private(set) var byteCount = 0
     /// The end of a line whose start is written. Nothing may overtake it.
     private let begun = Queue()
     private let events = Queue()

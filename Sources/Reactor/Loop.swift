@@ -84,12 +84,12 @@ public final class Loop {
     #if !DEBUG
         @safe @exclusivity(unchecked)
     #endif
-    private var turnTime: Instant
-    /// The time, read once a turn. Other modules would check each access to a stored property, whatever its attribute says.
-    public var now: Instant { @inline(never) get { turnTime } }
+    @usableFromInline var turnTime: Instant
+    /// The time, read once a turn.
+    @inlinable public var now: Instant { turnTime }
 
     /// How far `advanceTime` has moved `now` ahead of the system clock.
-    package private(set) var skippedNanoseconds: UInt64 = 0
+    @safe @exclusivity(unchecked) package private(set) var skippedNanoseconds: UInt64 = 0
 
     let core: OpaquePointer
     let timers = TimerHeap()
@@ -98,7 +98,13 @@ public final class Loop {
     private let events: UnsafeMutablePointer<cio_event>
     private var isStopping = false
     private var isInTurn = false
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     private var tasks: [AfterTurn] = []
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     private var tasksRunning: [AfterTurn] = []
     /// The task of `afterReceiving`, the bytes that it waits for, and `receivedBytes` when it was set.
     private var alarm: (task: AfterTurn, bytes: Int, start: UInt64)?
@@ -112,6 +118,9 @@ public final class Loop {
     /// What it was made with.
     public let limits: LoopLimits
     /// How long its turns were.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public private(set) var turnTimes = TurnTimes()
 
     /// Makes a loop. The error's text names the backend and why it can't be had.

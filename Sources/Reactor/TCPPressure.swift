@@ -25,9 +25,13 @@ public enum TCPPressure {
 
     /// Reads the column `press` of /proc/net/protocols.
     package static func isUnderPressure(protocols: String) -> Bool {
-        let rows = protocols.split(separator: "\n").map { $0.split(separator: " ") }
-        guard let column = rows.first?.firstIndex(of: "press") else { return false }
-        return rows.contains { $0.first == "TCP" && $0.dropFirst(column).first == "yes" }
+        let lines = Array(protocols.utf8).split(separator: UInt8(ascii: "\n"))
+        guard let column = lines.first.flatMap({ words($0).firstIndex(of: "press") }) else { return false }
+        return lines.contains { $0.starts(with: "TCP ".utf8) && words($0).dropFirst(column).first == "yes" }
+    }
+
+    private static func words(_ line: ArraySlice<UInt8>) -> [String] {
+        line.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }
     }
 
     private static var command: String { "sysctl -w net.ipv4.tcp_mem='\(pages)'" }

@@ -9,14 +9,13 @@ public enum LoggedPath {
 
     /// The target up to its query, a parameter such as `;jsessionid=`, or a secret link's key.
     public static func range(in target: Span<UInt8>) -> Range<Int> {
-        let query = firstIndex(of: UInt8(ascii: "?"), in: target, range: 0..<target.count)
-        let end = firstIndex(of: UInt8(ascii: ";"), in: target, range: 0..<query)
-        var escape = firstIndex(of: UInt8(ascii: "%"), in: target, range: 0..<end)
-        while escape < end {
-            let start = escape - link.utf8CodeUnitCount
-            if start >= 0, equalsIgnoringCase(target, start..<escape, link) { return 0..<escape }
-            escape = firstIndex(of: UInt8(ascii: "%"), in: target, range: escape + 1..<end)
+        var next = 0
+        while true {
+            let end = endOfPlainPath(in: target, from: next, to: target.count)
+            guard end < target.count, target[end] == UInt8(ascii: "%") else { return 0..<end }
+            let start = end - link.utf8CodeUnitCount
+            if start >= 0, equalsIgnoringCase(target, start..<end, link) { return 0..<end }
+            next = end + 1
         }
-        return 0..<end
     }
 }

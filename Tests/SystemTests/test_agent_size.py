@@ -21,4 +21,4 @@ def test_it_has_neither_the_servers_settings_nor_regular_expressions():
 def test_its_stripped_size(tmp_path):
     subprocess.run(["strip", "-o", tmp_path / "agent", Path(RELEASE, "piko-agent")], check=True)
     is_laid_out = ".bolt.org.text" in subprocess.check_output(["readelf", "-SW", tmp_path / "agent"], text=True)
-    assert (tmp_path / "agent").stat().st_size <= (13_500_000 if is_laid_out else 11_300_000)
+    assert (tmp_path / "agent").stat().st_size <= (13_500_000 if is_laid_out else 11_200_000)

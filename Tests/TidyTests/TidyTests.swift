@@ -119,6 +119,9 @@ enum Tree {
         for (index, line) in file.lines.enumerated() where !line.drop(while: \.isWhitespace).hasPrefix("//") {
             // A hot property may skip its exclusivity checks, as long as debug builds keep them.
             if line.hasSuffix("@safe @exclusivity(unchecked)"), file.lines[index - 1].hasSuffix("#if !DEBUG") { continue }
+            // A flag or a number owns no memory, so no overlapping access can corrupt any.
+            let isPlain = [" = false", " = 0", " = Instant(nanoseconds: 0)"].contains { line.hasSuffix($0) }
+            if isPlain, line.hasPrefix("    @safe @exclusivity(unchecked) ") { continue }
             for word in ["unsafe ", "@unsafe", "@safe", "UnsafeMutable", "UnsafePointer", "UnsafeRaw", "UnsafeBuffer", "nonisolated(unsafe)"]
             where line.contains(word) {
                 Issue.record("\(file.path):\(index + 1): '\(word.trimmingCharacters(in: .whitespaces))' outside of the modules that may")

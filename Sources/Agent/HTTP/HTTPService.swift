@@ -57,6 +57,9 @@ struct HTTPServiceSettings {
 final class HTTPService: TunnelService, ChecksVisitors {
     let endpoint: String
     let visitorKeys = VisitorKeys()
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     private(set) var settings: HTTPServiceSettings
     let metrics: EndpointMetrics
     let logger: Logger
@@ -340,7 +343,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var dial: ServiceDial?
     /// Set while the request waits for the first response on a new connection. With TLS, idle connections give way only until the handshake.
     private var slotWait: (idle: SlotWatch.Wait?, parked: ParkedConnections.Wait)?
-    private var log: AccessLogRecord
+    private var log = RequestLog(.proxyHTTPAccess)
+    private var isLogged = false
     private var capture: Capture?
     /// The current request's visitor, with `forwarded_for: visitor`.
     private var visitor: IPAddress?
@@ -373,7 +377,6 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         self.service = service
         owner = stream.owner
         visitorKey = service.namesVisitors ? stream.owner.visitorKey : nil
-        log = AccessLogRecord()
         let channel = stream.channel
         let host = Array(stream.owner.peerHost.utf8)
         var early = ByteBuffer()
@@ -384,7 +387,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     override func requestArrived() {
-        log.isWanted = !service.settings.accessLog.isDisabled && service.watch?.screen == nil
+        isLogged = !service.settings.accessLog.isDisabled && service.watch?.screen == nil
         if listener.settings.forwardedFor == .visitor { findVisitor() }
         if let visitorKey { nameVisitor(key: visitorKey) }
         capture = service.watch?.requestBegan(on: self)
@@ -665,7 +668,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     override func willRespond(status: Int, head: borrowing Head, bytes: Span<UInt8>) {
-        log.noteResponse(head, bytes)
+        if isLogged { log.keep(response: head, bytes) }
         capture?.status = status
         capture?.setHead(bytes, of: .response)
         // The agent's own answers have no first byte.
@@ -714,22 +717,19 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             responseBytes: summary.responseBodyBytes)
         capture?.finish(summary, after: duration)
         service.watch?.screen?.requestEnded(on: self, after: duration, isReplay: isReplay)
-        writeAccessLog(duration)
-        log.finish()
+        if isLogged { writeAccessLog() }
         owner.carried(bodyBytes: summary.requestBodyBytes &+ summary.responseBodyBytes)
         if owner.isRetired { finishSoon() }
         owner.exchangeEnded()
     }
 
-    private func writeAccessLog(_ duration: Duration) {
-        guard log.isWanted else { return }
-        let number = trace.isKnown ? trace.low : context.traceNumbers.next()
-        withHeadBytes { bytes in
-            log.write(
-                to: service.logger, settings: service.settings.accessLog, endpoint: service.endpoint,
-                visitor: visitor, trace: trace, summary: summary, duration: duration, number: number,
-                request: head, bytes)
-        }
+    private func writeAccessLog() {
+        let hidden = head.contains(.xPikoHide) ? withHeadBytes { HiddenFields.names(head, $0) } : []
+        log.write(
+            LoggedRequest(summary, endpoint: service.endpoint, hidden: hidden), on: self, to: service.logger, service.settings.accessLog,
+            client: visitor ?? withHeadBytes { VisitorAddress.peerOfServer(head, $0) }
+        ) { $0.field("endpoint-id", service.endpoint) }
+        log.forgetResponse()
     }
 
     override func connectionClosed() {

@@ -76,7 +76,7 @@ final class EndpointMetrics {
     func requestEnded(method: Method, status: Int, latency: Duration, requestBytes: UInt64, responseBytes: UInt64) {
         requestsInFlight -= 1
         if status == 0 { return }
-        series[index(method, status)].latency.observe(latency.seconds)
+        series[index(method, status)].latency.observe(Double(latency.clampedNanoseconds) / 1e9)
         requestSize.observe(Double(requestBytes))
         responseSize.observe(Double(responseBytes))
     }

@@ -551,7 +551,7 @@ final class ListenerSet {
 }
 
 extension AccessLogSettings {
-    init(_ config: AccessLogConfig) {
+    convenience init(_ config: AccessLogConfig) {
         self.init(
             isDisabled: config.isDisabled, level: config.level,
             requestHeaders: PikoTelemetry.HeaderFilter(

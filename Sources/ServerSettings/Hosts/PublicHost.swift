@@ -23,7 +23,7 @@ public struct PublicHost: Equatable, Sendable {
     /// What the "*" stands for in a host. It covers at most one label.
     public func endpoint(of host: String) -> String? {
         guard parts.count == 2, host.hasPrefix(parts[0]), host.hasSuffix(parts[1]) else { return nil }
-        let label = host.dropFirst(parts[0].count).dropLast(parts[1].count)
-        return label.isEmpty || label.contains(".") ? nil : String(label)
+        let label = host.utf8.dropFirst(parts[0].utf8.count).dropLast(parts[1].utf8.count)
+        return label.isEmpty || label.contains(UInt8(ascii: ".")) ? nil : String(label)
     }
 }

@@ -56,7 +56,8 @@ public struct OwnerMap: Sendable {
     /// `endpoint`: the whole name.
     public func owner(ofEndpoint endpoint: String) -> OwnerName {
         guard let word = OwnerName.firstWord(of: endpoint) else { return .tenant(endpoint.parts(between: "/").first ?? "") }
-        return [.user(word), .fleet(word)].first(where: recorded.contains) ?? .operator
+        if recorded.contains(.user(word)) { return .user(word) }
+        return recorded.contains(.fleet(word)) ? .fleet(word) : .operator
     }
 
     /// `host`: in lower case, without a port or a final dot.

@@ -7,9 +7,9 @@ internal import PikoWire
 
 /// Applies the pure rules of `PikoWire` to a connection's current exchange.
 enum AddressRestoration {
-    /// The connection's own edits, with the restorations that the response needs.
+    /// Takes the connection's own edits, and adds the restorations that the response needs.
     static func rewrite(_ response: Head, _ bytes: Span<UInt8>, for client: HTTPConnection) -> ResponseRewrite {
-        var rewrite = client.responseEdits
+        var rewrite = exchange(&client.responseEdits, with: ResponseRewrite())
         guard response.contains(.location) || response.contains(.refresh) || response.contains(.setCookie) else { return rewrite }
         rewrite.hostRestoration = hostRestoration(response, bytes, for: client)
         rewrite.prefixMapping = prefixMapping(response, bytes, for: client)

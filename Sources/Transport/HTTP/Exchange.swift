@@ -20,6 +20,7 @@ struct Exchange: ~Copyable {
         case held
     }
 
+    var trace = RequestTrace()
     /// The request's body, and the response's.
     var request: BodyFlow
     var response = BodyFlow()
@@ -75,6 +76,12 @@ struct Exchange: ~Copyable {
         self.wantsUpgrade = wantsUpgrade
         rateStart = now
         request = BodyFlow(framing)
+    }
+
+    init(_ head: Head, _ bytes: Span<UInt8>, at now: Instant) {
+        self.init(framing: BodyFraming.request(head), wantsUpgrade: head.upgradePresent, at: now)
+        trace = RequestTrace(head, bytes)
+        runs = RunCount.stated(head, bytes)
     }
 
     /// Whether any byte of a final response was sent.

@@ -139,7 +139,7 @@ extension HTTPConnection {
 
     /// Forwards what came with the head.
     private func sendWaitingBody() {
-        guard inputOffset < input.count, !exchange.request.isDone, !exchange.holdsBody else { return }
+        guard !exchange.request.isDone, !exchange.holdsBody, inputOffset < input.count else { return }
         var waiting = ByteBuffer()
         swap(&waiting, &input)
         let used: Int
@@ -216,10 +216,7 @@ extension HTTPConnection {
         summary.bodyPassed = context.loop.now
         pumpSoon(exchange.request.isLong(context.settings.pumpBytesMin), upstream)
         keepPace(used)
-        if !upstream.channel.isWritable, !isReadPaused {
-            isReadPaused = true
-            channel.pauseReading()
-        }
+        if !upstream.channel.isWritable { pauseClient() }
         return used
     }
 
@@ -397,9 +394,7 @@ extension HTTPConnection {
         guard let pace, bytes > 0, pace.carried(bytes, goOn: { [weak self] in self?.endHold() }) else { return }
         isHeld = true
         upstream?.channel.pauseReading()
-        guard !exchange.request.isDone, !isReadPaused else { return }
-        isReadPaused = true
-        channel.pauseReading()
+        if !exchange.request.isDone { pauseClient() }
     }
 
     private func endHold() {

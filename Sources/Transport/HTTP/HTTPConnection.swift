@@ -61,29 +61,37 @@ open class HTTPConnection: ChannelDelegate {
     /// What becomes of what requests say about how they came.
     public final var forwarding = Forwarding.append
     /// Whether another process or node of ours sent the request, which may hold its body back until it is told that it is served.
-    public final var comesFromOurs = false
+    @safe @exclusivity(unchecked) public final var comesFromOurs = false
     /// Whether the client came over TLS, for what is said of that.
-    public final var isSecure = false
-    /// The request that is being served; valid from `requestArrived` to `exchangeFinished`.
+    @safe @exclusivity(unchecked) public final var isSecure = false
     #if !DEBUG
         @safe @exclusivity(unchecked)
     #endif
-    public internal(set) final var head = Head()
+    @usableFromInline final var storedHead = Head()
+    /// The request that is being served; valid from `requestArrived` to `exchangeFinished`.
+    @inlinable public final var head: Head { storedHead }
     /// What it is known by.
-    public internal(set) final var trace = RequestTrace()
+    public final var trace: RequestTrace { exchange.trace }
     /// Fields to add to its response, and cookies to drop; to be set by `willRespond` at the latest.
     public final var responseEdits = ResponseRewrite()
     /// Set before `proceed` if a route chose its endpoint.
-    public final var routed: RoutedRequest?
-    /// Whether the inspector sent it.
-    public final var isReplay = false
-    /// How often it may have reached a service.
-    public final var runs: Int { exchange.runs }
-    /// What became of it so far.
     #if !DEBUG
         @safe @exclusivity(unchecked)
     #endif
-    public internal(set) final var summary = ExchangeSummary()
+    public final var routed: RoutedRequest?
+    /// Whether the inspector sent it.
+    @safe @exclusivity(unchecked) public final var isReplay = false
+    /// How often it may have reached a service.
+    public final var runs: Int { exchange.runs }
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
+    @usableFromInline final var storedSummary = ExchangeSummary()
+    /// What became of it so far.
+    @inlinable public internal(set) final var summary: ExchangeSummary {
+        get { storedSummary }
+        _modify { yield &storedSummary }
+    }
 
     #if !DEBUG
         @safe @exclusivity(unchecked)
@@ -114,6 +122,9 @@ open class HTTPConnection: ChannelDelegate {
     #endif
     final var upstream: HTTPUpstream?
     /// The upstream connection on which this client has logged in. It closes with this connection.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public internal(set) final var dedicated: HTTPUpstream?
     /// Whether the client may get another response on this connection.
     final var keepsAlive = true
@@ -362,10 +373,13 @@ open class HTTPConnection: ChannelDelegate {
     /// Keeps what can't be handled yet, and stops reading when it is much.
     final func keep(_ bytes: Span<UInt8>) {
         input.append(bytes)
-        if input.count - head.length > context.settings.pipelineBytesMax, !isReadPaused {
-            isReadPaused = true
-            channel.pauseReading()
-        }
+        if input.count - head.length > context.settings.pipelineBytesMax { pauseClient() }
+    }
+
+    final func pauseClient() {
+        guard !isReadPaused else { return }
+        isReadPaused = true
+        channel.pauseReading()
     }
 
     final func resumeClient() {
@@ -445,7 +459,7 @@ open class HTTPConnection: ChannelDelegate {
                 parser.limits = isFromOurs ? limits.withLinesOfOurs : limits
             }
             do {
-                guard try parser.parse(input.span, into: &head) == .complete else {
+                guard try parser.parse(input.span, into: &storedHead) == .complete else {
                     if inputEnded { close() }
                     return
                 }
@@ -468,10 +482,7 @@ open class HTTPConnection: ChannelDelegate {
 
     private func block() {
         isBlocked = true
-        if !isReadPaused {
-            isReadPaused = true
-            channel.pauseReading()
-        }
+        pauseClient()
         takenThen = nil
         _ = clientTakes()
         setTimer(after: context.settings.writeTimeout)
@@ -482,18 +493,13 @@ open class HTTPConnection: ChannelDelegate {
         if responseEdits.changesFields { responseEdits = ResponseRewrite() }
         summary = ExchangeSummary()
         summary.started = context.loop.now
-        trace = RequestTrace(head, input.span.extracting(0..<head.length))
-        if context.settings.makesTraces { trace.complete(using: &context.traceNumbers) }
         lastProgress = context.loop.now
         keepsAlive = keepsAlive && head.isPersistent
-        exchange = Exchange(framing: BodyFraming.request(head), wantsUpgrade: head.upgradePresent, at: context.loop.now)
-        exchange.runs = RunCount.stated(head, input.span)
+        exchange = Exchange(head, input.span.extracting(0..<head.length), at: context.loop.now)
+        if context.settings.makesTraces { exchange.trace.complete(using: &context.traceNumbers) }
         state = .routing
         setTimer(at: .never)
-        if input.count - head.length > context.settings.pipelineBytesMax, !isReadPaused {
-            isReadPaused = true
-            channel.pauseReading()
-        }
+        if input.count - head.length > context.settings.pipelineBytesMax { pauseClient() }
     }
 
     /// The exchange is over and both its messages are whole: the next request may come.
@@ -534,7 +540,7 @@ open class HTTPConnection: ChannelDelegate {
     private func becomeIdle() {
         holdsMemory = false
         input.releaseIfEmpty()
-        head = Head()
+        storedHead = Head()
         let idleTimeout = context.settings.idleTimeout
         if idleTimeout != .zero { setTimer(at: max(lastProgress + idleTimeout, context.loop.now)) }
     }

@@ -122,7 +122,7 @@ public final class HTTPContext {
     #endif
     public var settings: HTTPSettings
     /// Whether each response is the last of its connection: clients should go elsewhere.
-    public var endsConnections = false
+    @safe @exclusivity(unchecked) public var endsConnections = false
     /// Whether HTTP/2 connections free their spare buffers, and ask before a window grows.
     public var isShortOfMemory = false
     /// For what requests are known by.
@@ -148,8 +148,10 @@ public final class HTTPContext {
 
     /// Writes what is in `scratch` to the channel and empties it.
     func flush(to channel: Channel) {
-        channel.write(scratch.span)
-        scratch.removeAll()
+        scratch.consume { bytes in
+            channel.write(bytes)
+            return bytes.count
+        }
     }
 }
 

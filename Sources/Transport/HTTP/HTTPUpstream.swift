@@ -27,7 +27,7 @@ open class HTTPUpstream: ChannelDelegate {
 
     public final let channel: Channel
     /// Whether at least one exchange ended well on it: a failure may then mean that the peer had given it up.
-    public fileprivate(set) final var isReused = false
+    @safe @exclusivity(unchecked) public fileprivate(set) final var isReused = false
     /// Whether it waited in a pool for the exchange in progress. Its peer may have gone meanwhile.
     fileprivate final var hasWaited = false
     /// Whether a failure before any answer may come from the time before the request.
@@ -37,8 +37,11 @@ open class HTTPUpstream: ChannelDelegate {
     /// Without a pool: whether its owner uses it again, instead of it being closed after one exchange.
     private final let keepsOpen: Bool
     /// Whether the next request tells the agent that it came through another worker or node.
-    public final var marksDetour = false
+    @safe @exclusivity(unchecked) public final var marksDetour = false
     /// The exchange in progress.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     final var connection: HTTPConnection?
     /// A response head that has not come whole.
     final var input = ByteBuffer()
@@ -50,7 +53,7 @@ open class HTTPUpstream: ChannelDelegate {
         @safe @exclusivity(unchecked)
     #endif
     final var head = Head()
-    public fileprivate(set) final var idleSince = Instant(nanoseconds: 0)
+    @safe @exclusivity(unchecked) public fileprivate(set) final var idleSince = Instant(nanoseconds: 0)
     private final var isDead = false
     private final var hasPeerEnded = false
     /// Whether it had been idle for so long that it may have died unnoticed.
@@ -77,11 +80,11 @@ open class HTTPUpstream: ChannelDelegate {
     }
 
     /// Whether it is closed after the exchange in progress, instead of going back to its pool.
-    public final var retires = false
+    @safe @exclusivity(unchecked) public final var retires = false
     /// What follows the current request.
     public final var ending = Ending.keep
     /// Whether it has carried a `ConnectionLogin`. It then belongs to one client and never returns to its pool.
-    public internal(set) final var isDedicated = false
+    @safe @exclusivity(unchecked) public internal(set) final var isDedicated = false
 
     /// Closes the connection now, or after the exchange in progress.
     public final func retire() {
@@ -186,8 +189,7 @@ open class HTTPUpstream: ChannelDelegate {
     final func release() {
         if isDedicated, let connection { idleSince = connection.context.loop.now }
         connection = nil
-        input.removeAll()
-        input.releaseIfEmpty()
+        input = ByteBuffer()
         parser.reset()
         isReused = true
         let isKept = !retires && (isDedicated || pool?.put(self) ?? keepsOpen)

@@ -79,15 +79,15 @@ public final class MuxSession: ChannelDelegate {
     private var wasFull = false
     private var timerDeadline = Instant.never
     /// Whether we said or were told go-away.
-    public private(set) var isGoingAway = false
-    public private(set) var isOver = false
+    @safe @exclusivity(unchecked) public private(set) var isGoingAway = false
+    @safe @exclusivity(unchecked) public private(set) var isOver = false
     /// How the peer broke the protocol, or failed to answer in time.
     public private(set) var failure: YamuxError?
     /// Bytes of streams received and sent over the session's life.
-    public internal(set) var bytesReceived: UInt64 = 0
-    public internal(set) var bytesSent: UInt64 = 0
+    @safe @exclusivity(unchecked) public internal(set) var bytesReceived: UInt64 = 0
+    @safe @exclusivity(unchecked) public internal(set) var bytesSent: UInt64 = 0
     /// When the peer last sent anything.
-    public private(set) var heardAt = Instant(nanoseconds: 0)
+    @safe @exclusivity(unchecked) public private(set) var heardAt = Instant(nanoseconds: 0)
     /// Whether the peer has announced fewer pings than the default, as on a metered link.
     package var wantsFewPings: Bool { yamux.peerPings ?? .zero > YamuxLimits().keepAliveInterval }
     private var trafficMark = UInt64.max

@@ -17,7 +17,13 @@ final class DataPool {
     /// That session's address comes first, because another one may lead to another node.
     private var addresses = AddressChoice.any
     private let logger: Logger
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     private var machine: DataPoolMachine
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     private var demand = DataDemand()
     /// Whether any request is a reason to open a connection.
     private let isEager: Bool

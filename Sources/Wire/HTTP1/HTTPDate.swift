@@ -44,6 +44,7 @@ public enum HTTPDate {
         return CivilDate(year: year, month: month, day: numbers[0])?.unixSeconds(hour: numbers[2], minute: numbers[3], second: numbers[4])
     }
 
+    @inline(__always)
     private static func writeTwoDigits(_ number: Int64, into output: inout ByteBuffer) {
         output.append(0x30 + UInt8(number / 10))
         output.append(0x30 + UInt8(number % 10))

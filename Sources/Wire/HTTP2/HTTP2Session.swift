@@ -50,6 +50,9 @@ public final class HTTP2Session {
     var receiver: HTTP2Receiver
     /// The field section of the last `.fields` event.
     var list: FieldList = FieldList()
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     var streams: [Stream] = []
     var streamLimit: HTTP2StreamLimit
     private var freeSlots: [Int] = []

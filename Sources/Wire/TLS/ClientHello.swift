@@ -84,7 +84,7 @@ public struct ClientHello: Equatable, Sendable {
     private static func hostName(_ bytes: Span<UInt8>) -> String? {
         var name = ASCII.lowercased(bytes)
         if name.last == UInt8(ascii: ".") { name.removeLast() }
-        let isHost = name.allSatisfy { (0x61...0x7a).contains($0) || CharacterClass.isDigit($0) || "-._".utf8.contains($0) }
+        let isHost = name.allSatisfy { CharacterClass.isUnreserved($0) && $0 != UInt8(ascii: "~") }
         return isHost && (1...253).contains(name.count) ? String(decoding: name, as: UTF8.self) : nil
     }
 }

@@ -56,7 +56,7 @@ final class Disconnector {
             let request = connection.request
             let accessToken = request.visit?.accessToken?.claims.identity.digests
             if let accessToken, revoked.contains(accessToken, tenant: request.target.endpoint?.tenant ?? []) { return true }
-            return request.permission.map { revoked.contains($0.identity.digests, tenant: $0.tenant) } ?? false
+            return request.token.map { revoked.contains($0.permission.identity.digests, tenant: $0.permission.tenant) } ?? false
                 || request.visit?.visitor?.isRevoked(revoked, tenant: request.target.endpoint?.tenant ?? []) == true
         }
         _ = endAgents(.revoked) { endpoint, _, token in revoked.contains(token, tenant: endpoint.tenant) }
@@ -66,7 +66,7 @@ final class Disconnector {
     func recheck(invites: Set<UInt64>) {
         if invites.isEmpty { return }
         _ = endClients(Self.withdrawn) { connection in
-            guard let permission = connection.request.permission, permission.tenant.isEmpty,
+            guard let permission = connection.request.token?.permission, permission.tenant.isEmpty,
                 invites.contains(permission.identity.digests.id),
                 let endpoint = connection.request.target.endpoint
             else { return false }
@@ -152,7 +152,7 @@ final class Disconnector {
             count.clients = endClients(Self.disconnected) { connection in
                 let request = connection.request
                 var others = request.origin.needsAdmission ? request.visit?.visitor?.digests ?? [] : []
-                if let permission = request.permission { others.append(permission.identity.digests) }
+                if let permission = request.token?.permission { others.append(permission.identity.digests) }
                 return [request.target.endpoint, request.target.serving].contains { $0.map(isMeant) ?? false }
                     && (isMeant(request.identity?.digests ?? TokenDigests()) || others.contains(where: isMeant))
             }

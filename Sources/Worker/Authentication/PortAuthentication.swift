@@ -33,7 +33,8 @@ final class PortAuthentication {
     /// Keys that are being told, and the beginning of a long one.
     private var incoming = TokenKeys()
     private var piece: [UInt8] = []
-    private var known: [[UInt8]: TokenPermission] = [:]
+    /// By the hash of the token.
+    private var known: [Int: (token: [UInt8], permission: TokenPermission)] = [:]
     /// Hashes of the tokens that `holder` has found to be none of this port's. They are applications' secrets, so they are not kept whole.
     private var foreign: Set<Int> = []
     private var missingKeyNotice = WarningLimit()
@@ -90,7 +91,7 @@ final class PortAuthentication {
 
     /// Checks the tokens with these `jti` digests again when they next come; nil: all tokens.
     func forget(_ invites: Set<UInt64>?) {
-        known = known.filter { invites?.contains($0.value.identity.digests.id) == false }
+        known = known.filter { invites?.contains($0.value.permission.identity.digests.id) == false }
         foreign = []
         version += 1
     }
@@ -145,15 +146,15 @@ final class PortAuthentication {
 
     func permission(_ token: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
         guard token.count <= Self.knownBytesMax else { return try verify(token, now: now) }
-        let key = [UInt8](copying: token)
-        if let permission = known[key] {
+        let key = seededHash(token)
+        if let (text, permission) = known[key], areEqual(text.span, token) {
             guard permission.hasExpired(at: now) else { return permission }
             known[key] = nil
             throw .expired
         }
         let permission = try verify(token, now: now)
         if known.count >= Self.knownMax { known = [:] }
-        known[key] = permission
+        known[key] = ([UInt8](copying: token), permission)
         return permission
     }
 
@@ -166,7 +167,7 @@ final class PortAuthentication {
 
     /// Whose token it is, even if the port would accept it only later. Nil if it is worth nothing here. Nothing is counted or logged.
     func holder(of token: Span<UInt8>, now: UInt64) -> Holder? {
-        let hash = [UInt8](copying: token).hashValue
+        let hash = seededHash(token)
         if foreign.contains(hash) { return nil }
         do throws(AuthenticationError) {
             let marks = try permission(token, now: now).identity.digests

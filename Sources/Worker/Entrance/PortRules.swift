@@ -6,7 +6,7 @@ import PikoServerSettings
 import PikoTransport
 
 /// The rules of a port.
-struct PortRules {
+final class PortRules {
     /// For logs.
     let name: String
     let access: AddressAccess

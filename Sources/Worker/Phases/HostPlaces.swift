@@ -26,12 +26,11 @@ final class HostPlaces {
     /// Whether a running request for the host may go on at its endpoint.
     func stillLeads(_ host: String, wasOwned: Bool, to endpoint: String) -> Bool {
         if host.isEmpty { return true }
-        let bytes = Array(host.utf8)
-        let place = place(of: bytes.span)
+        let place = place(of: host.utf8Span.span)
         return !wasOwned && place.owner == nil || map.leads(place, toOwnerOf: endpoint)
     }
 
-    private func place(of host: Span<UInt8>) -> HostPlace {
+    func place(of host: Span<UInt8>) -> HostPlace {
         let hash = FNV.hash32(host)
         if let (name, place) = known[hash], ASCII.equalIgnoringCase(host, name.span) { return place }
         let name = ASCII.lowercased(host)

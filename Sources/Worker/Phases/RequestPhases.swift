@@ -28,6 +28,13 @@ struct Admitted {
     }
 }
 
+/// What a request's token permits. It is large, so requests without a token don't carry its room.
+final class AcceptedToken {
+    let permission: TokenPermission
+
+    init(_ permission: TokenPermission) { self.permission = permission }
+}
+
 /// One request's way through the phases. It is made anew for each request.
 struct RequestPhases {
     /// In the order in which they run.
@@ -53,7 +60,7 @@ struct RequestPhases {
     private(set) var origin: Origin
     private(set) var target = EndpointResolver()
     /// Nil if the request needs no token, or another process has checked it.
-    private(set) var permission: TokenPermission?
+    private(set) var token: AcceptedToken?
     /// Set if a user's session has taken the place of that token.
     private(set) var userLogin: UserLogin?
     /// Nil unless the endpoint's rules or a login concern the request.
@@ -150,8 +157,8 @@ struct RequestPhases {
                 return satisfiesPort && userLogin.isStillValid(at: target, all)
             }
             // A tenant's audience and issuer are for its own tokens.
-            let keys = permission?.isInvite == true ? all.proxy : Self.tokens(of: tenant, isStream: target.tcp != nil, port)
-            let hasToken = permission.map { keys.isContent(with: $0.identity) } == true
+            let keys = token?.permission.isInvite == true ? all.proxy : Self.tokens(of: tenant, isStream: target.tcp != nil, port)
+            let hasToken = token.map { keys.isContent(with: $0.permission.identity) } == true
             return hasToken || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port)
         case .address:
             return tenant?.proxyAccess.admits(address) != false
@@ -176,20 +183,21 @@ struct RequestPhases {
     func needsStreamListener(_ port: ProxyPort) -> Bool { policy(port)?.demands.needsStreamListener == true }
 
     /// Whom the request's token or session stands for. Nil if another process has checked it.
+    @inline(__always)
     var identity: TokenIdentity? {
-        visit?.accessToken?.claims.identity ?? permission?.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil)
+        visit?.accessToken?.claims.identity ?? token?.permission.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil)
     }
 
     /// Who the visitor is. Nil for an anonymous one, and if another process has checked the request.
     var principal: Principal? {
         if let userLogin { return .user(userLogin.user) }
-        if permission?.isInvite == true, let name = permission?.identity.subject { return .user(name) }
+        if token?.permission.isInvite == true, let name = token?.permission.identity.subject { return .user(name) }
         if origin.needsAdmission, let visitor = visit?.visitor { return .login(visitor.name) }
-        return permission.flatMap { Principal(token: $0.identity) }
+        return token.flatMap { Principal(token: $0.permission.identity) }
     }
 
     /// Names the user of a request that is refused for lack of reach. Call it only once the refusal is final.
-    mutating func nameRefusedUser(_ invite: TokenPermission) { permission = invite }
+    mutating func nameRefusedUser(_ invite: TokenPermission) { token = AcceptedToken(invite) }
 
     /// The endpoint whose traffic this is. The node that sent a request counts it.
     var countedEndpoint: Endpoint? { origin.isNode ? nil : target.serving }
@@ -265,7 +273,7 @@ struct RequestPhases {
             guard origin.needsAdmission else { break }
             let policy = policy(port)
             if let policy, policy.mayExcuseToken { return try checkTokenUnlessExcused(policy, head, bytes, port) }
-            permission = try checkToken(head, bytes, port, for: target.endpoint, policy)
+            token = try checkToken(head, bytes, port, for: target.endpoint, policy)
         case .address:
             guard origin.needsAdmission else { break }
             // The connection may be older than the port's address lists.
@@ -278,7 +286,7 @@ struct RequestPhases {
             if target.tcp == nil, refusesOtherKinds(port), let endpoint = target.endpoint { try Self.checkKind(of: endpoint.name, port) }
         case .quota:
             guard origin.needsAdmission else { break }
-            try draw(permission?.quotas ?? addressQuota(head, bytes, port), port)
+            try draw(token?.permission.quotas ?? addressQuota(head, bytes, port), port)
         case .ambiguity:
             guard case .severalTenants? = target.choice else { break }
             port.telemetry.accessLog.warnOfTenants(target.endpoint?.name ?? "", port.context.loop.now)
@@ -325,7 +333,7 @@ struct RequestPhases {
     private mutating func checkRules(_ policy: EndpointPolicy, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>)
         throws(HTTPError) -> Outcome?
     {
-        let caller = Caller(identity: permission?.identity, isInvite: permission?.isInvite == true, user: userLogin?.user)
+        let caller = Caller(identity: token?.permission.identity, isInvite: token?.permission.isInvite == true, user: userLogin?.user)
         let applied = path.map(policy.onPath) ?? policy
         return try RuleCheck(client.port, origin, target).run(applied, client, head, bytes, caller: caller, visit: &visit)
     }
@@ -428,7 +436,7 @@ struct RequestPhases {
         if whole.hasOrUserRule, Self.needsToken(policy, target.tenant, isStream: false, port) {
             return try checkTokenOrUser(whole, head, bytes, port)
         }
-        permission = try checkToken(head, bytes, port, for: target.endpoint, policy)
+        token = try checkToken(head, bytes, port, for: target.endpoint, policy)
         return nil
     }
 
@@ -440,7 +448,7 @@ struct RequestPhases {
         let check = UserLoginCheck(policy, target, port, head, bytes)
         userLogin = check?.login
         do throws(HTTPError) {
-            permission = userLogin == nil ? try checkToken(head, bytes, port, for: target.endpoint, policy) : nil
+            token = userLogin == nil ? try checkToken(head, bytes, port, for: target.endpoint, policy) : nil
             return nil
         } catch {
             guard error.status != 429, let outcome = check?.outcome(from: origin, head, bytes) else { throw error }
@@ -451,7 +459,7 @@ struct RequestPhases {
     /// Without an endpoint, any valid token passes. A failure counts against the rate of the client's address.
     private mutating func checkToken(
         _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?, _ policy: EndpointPolicy?
-    ) throws(HTTPError) -> TokenPermission? {
+    ) throws(HTTPError) -> AcceptedToken? {
         if Self.waivesToken(policy, target.tenant, isStream: target.tcp != nil, port) { return nil }
         do throws(HTTPError) {
             if policy?.requiresToken == true, let endpoint, !tokens(port).isEnabled {
@@ -460,7 +468,7 @@ struct RequestPhases {
                 guard let permission = try all.proxy.authorise(head, bytes, endpoint: endpoint.bytes, all, at: ofTenant(endpoint)) else {
                     throw HTTPError(status: 401, reason: "missing authorization", cause: .tokenMissing, hint: "the server needs proxy.auth")
                 }
-                return permission
+                return AcceptedToken(permission)
             }
             guard let endpoint else {
                 try tokens(port).authenticate(head, bytes, port.authentications, at: ofTenant(nil))
@@ -468,7 +476,8 @@ struct RequestPhases {
             }
             // A tenant's own tokens name its endpoints without the tenant.
             let name = tokens(port) === port.authentications.proxy ? endpoint.bytes : endpoint.ownBytes
-            return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications, at: ofTenant(endpoint))
+            let permission = try tokens(port).authorise(head, bytes, endpoint: name, port.authentications, at: ofTenant(endpoint))
+            return permission.map(AcceptedToken.init)
         } catch {
             try draw(addressQuota(head, bytes, port), port)
             throw error

@@ -15,17 +15,9 @@ struct ExchangeReport: ~Copyable {
     var counted = CountedBytes()
     /// The request went back to the node that sent it, and that node counts it.
     var isDeclined = false
-    private var responseFields: [HeaderField] = []
-    private var responseBytes = ByteBuffer()
+    var log = RequestLog(.proxyAccess)
 
     mutating func begin() { (counted, isDeclined) = (CountedBytes(), false) }
-
-    /// Keeps the response's head for the access log.
-    mutating func keep(_ head: borrowing Head, _ bytes: Span<UInt8>) {
-        responseFields = head.fields
-        responseBytes.removeAll()
-        responseBytes.append(bytes)
-    }
 
     /// The exchange is over.
     mutating func finish(_ client: ProxyConnection) {
@@ -49,15 +41,11 @@ struct ExchangeReport: ~Copyable {
         }
         counted = .all
         guard telemetry.accessLog.isEnabled else { return }
-        let entry = Self.entry(client, summary)
-        if client.request.target.tcp != nil { return telemetry.accessLog.connection(entry, requestID: Self.requestID(client)) }
-        let hidden = Visit.hiddenNames(client)
-        client.withHeadBytes { bytes in
-            telemetry.accessLog.request(
-                entry, client.head, bytes, hidden: hidden, response: responseFields, responseBytes: responseBytes.span)
+        if client.request.target.tcp != nil {
+            return telemetry.accessLog.connection(Self.entry(client, summary), requestID: Self.requestID(client))
         }
-        responseFields = []
-        responseBytes.removeAll()
+        telemetry.accessLog.request(of: client, Self.explained(summary, client), log)
+        log.forgetResponse()
     }
 
     /// The request goes on to another endpoint of its route. For alerts, it has failed at the one that it leaves.
@@ -123,16 +111,19 @@ struct ExchangeReport: ~Copyable {
         if !client.isRelayed, log.isEnabled { log.connectionOpened(entry(client, client.summary), requestID: requestID(client)) }
     }
 
-    private static func entry(_ client: ProxyConnection, _ summary: ExchangeSummary) -> AccessEntry {
+    private static func explained(_ summary: ExchangeSummary, _ client: ProxyConnection) -> ExchangeSummary {
         var summary = summary
-        if case .severalTenants? = client.request.target.choice, summary.cause == .ambiguousEndpoint {
+        if summary.cause == .ambiguousEndpoint, case .severalTenants? = client.request.target.choice {
             summary.reason = "several tenants have the endpoint, and the request names none"
         }
-        return AccessEntry(
+        return summary
+    }
+
+    private static func entry(_ client: ProxyConnection, _ summary: ExchangeSummary) -> AccessEntry {
+        AccessEntry(
             client: client.clientAddress, endpoint: client.request.target.serving, token: client.request.identity,
-            way: client.router.route.way, trace: client.trace, summary: summary, duration: client.context.loop.now - summary.started,
-            number: client.trace.isKnown ? client.trace.low : client.context.traceNumbers.next(), isHTTP2: client.http2 != nil,
-            grpcStatus: client.http2?.stream.grpcStatus)
+            way: client.router.route.way, trace: client.trace, summary: explained(summary, client),
+            duration: client.context.loop.now - summary.started)
     }
 
     private static func requestID(_ client: ProxyConnection) -> [UInt8] {

@@ -317,7 +317,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         if affinityMode == .cookie { AffinityCookie.keepPrivate(head, bytes, for: self, isSetHere: setsCookie) }
         if isChosenByHeader, summary.firstByte != nil, status != 101 { VaryNames.endpoint.add(to: &responseEdits, of: head, bytes) }
         request.target.course?.editResponse(head, bytes, status: status, for: self)
-        if port.telemetry.accessLog.keepsResponses, !isRelayed { report.keep(head, bytes) }
+        if port.telemetry.accessLog.keepsResponses, !isRelayed { report.log.keep(response: head, bytes) }
     }
 
     /// Whether a header of this worker's client has chosen the endpoint. Headers can't lead away from a route.

@@ -15,6 +15,9 @@ import PikoWire
 /// The port that clients talk to.
 final class ProxyPort: Port {
     let context: HTTPContext
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     var config: ServerConfig.Proxy
     var removedPorts: RemovedPorts
     let telemetry: WorkerTelemetry

@@ -21,6 +21,9 @@ final class Endpoint {
     let ownName: String
     let ownBytes: [UInt8]
     /// This worker's own tunnels.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     fileprivate(set) var tunnels: [Tunnel] = [] {
         didSet {
             plainTunnels = tunnels.filter { $0.agent == nil }
@@ -277,7 +280,7 @@ final class RouteTable {
         facts.lostAt = endpoint.lostAt
         facts.hasCurrentAnswer = endpoint.hasCurrentAnswer
         guard let known = endpoint.route else { return facts }
-        let isReachable: (RouteEntry) -> Bool = { [worker, isLinked] in $0.worker == worker || isLinked($0.worker) }
+        func isReachable(_ entry: RouteEntry) -> Bool { entry.worker == worker || isLinked(entry.worker) }
         facts.workers = known.allSatisfy(isReachable) ? known : known.filter(isReachable)
         facts.hasEndingWorkers = facts.workers?.count != known.count
         return facts

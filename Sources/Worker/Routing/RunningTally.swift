@@ -18,6 +18,9 @@ final class RunningTally: AfterTurn {
     private let loop: Loop
     private let region: AgentRegion
     private let slab: Int
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     private var changes: [Change] = []
 
     init(_ loop: Loop, _ region: AgentRegion, slab: Int) {

@@ -338,6 +338,6 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     private var entry: AccessEntry {
         AccessEntry(
             client: clientAddress, endpoint: request.target.endpoint, way: router.route.way, trace: RequestTrace(), summary: summary,
-            duration: port.context.loop.now - summary.started, number: 0)
+            duration: port.context.loop.now - summary.started)
     }
 }

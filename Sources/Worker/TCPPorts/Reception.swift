@@ -47,6 +47,8 @@ final class Reception {
     private var redirect: HTTPSRedirect
     /// For connections of a shared port whose role is not known yet.
     private var unsorted: PortRules
+    /// Whether a connection of the proxy port can't be served before its first bytes are known.
+    private var needsOpening = false
 
     private static let redirectLimits = HeadLimits(bytesMax: 32_768)
     /// Where only steering wants the ClientHello: how long to wait for it.
@@ -68,6 +70,8 @@ final class Reception {
             TCPPort(config: $0, rules: entrances.rules("\($0.address.numbers.lowerBound)", $0.entrance, config))
         }
         redirect = HTTPSRedirect(config.proxy)
+        let servesAdmins = config.proxy.tls.isEnabled && !entrances.roles.adminHost.isEmpty
+        needsOpening = servesAdmins || entrances.roles.isShared || config.proxy.passthrough.isEnabled || config.proxy.tls.isAutomatic
         unsorted =
             config.sharesPort
             ? entrances.rules("shared", SharedPort.entrance(config), config) : entrances.rules(.proxy)
@@ -78,12 +82,6 @@ final class Reception {
     /// Whether new connections of the port come here.
     func sorts(_ listener: ListenerKind) -> Bool {
         listener == .tcp || listener == .proxy && (needsOpening || port.config.tls.isEnabled && port.routes.workerCount > 1)
-    }
-
-    /// Whether a connection of the proxy port can't be served before its first bytes are known.
-    private var needsOpening: Bool {
-        if port.config.tls.isEnabled, !entrances.roles.adminHost.isEmpty { return true }
-        return entrances.roles.isShared || port.config.passthrough.isEnabled || port.config.tls.isAutomatic
     }
 
     private func tcpPort(of stream: Stream) -> (port: TCPPort, number: UInt16)? {

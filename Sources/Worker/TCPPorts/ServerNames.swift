@@ -15,7 +15,7 @@ struct ServerNames {
 
     /// The endpoint to which TLS for this name is passed through. `name`: in lower case, without a final dot.
     func passedThrough(_ name: String) -> String? {
-        guard !isOwn(name), let endpoint = endpoint(of: name) else { return nil }
+        guard port.claimTable.hasKinds, !isOwn(name), let endpoint = endpoint(of: name) else { return nil }
         return port.claimTable.kind(of: endpoint) == .tls ? endpoint : nil
     }
 
@@ -65,12 +65,12 @@ struct ServerNames {
     /// The endpoint's whole name.
     private func endpoint(of name: String) -> String? {
         let tenants = port.authentications.tenants
-        switch port.hosts.tree.match(wholeHost: Array(name.utf8).span) {
+        switch port.hosts.tree.match(wholeHost: name.utf8Span.span) {
         case .route(let index, _): return port.hosts.targets[index].endpoint
         case .otherPath, .ambiguous: return nil
         case .otherHost: if let claimed = port.claimTable.endpoint(ofHost: name) { return claimed }
         }
-        let place = tenants.isEmpty ? HostPlace() : port.hosts.places.map.place(of: name)
+        let place = tenants.isEmpty ? HostPlace() : port.hosts.places.place(of: name.utf8Span.span)
         if let tenant = place.tenant { return "\(tenant)/\(name.prefix { $0 != "." })" }
         guard tenants.admits(""), let endpoint = port.entrances.roles.ownHosts.usual.endpoint(of: name) else { return nil }
         return port.hosts.places.map.permits(endpoint, at: place) ? endpoint : nil

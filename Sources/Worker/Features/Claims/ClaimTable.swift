@@ -26,6 +26,7 @@ final class ClaimTable {
     private var next: Contents?
 
     var hasHosts: Bool { !current.hosts.isEmpty }
+    var hasKinds: Bool { !current.kinds.isEmpty }
 
     /// `host`: in lower case, without port or final dot.
     func endpoint(ofHost host: String) -> String? { current.hosts[host] }

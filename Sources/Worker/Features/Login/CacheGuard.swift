@@ -9,7 +9,7 @@ import PikoWire
 enum CacheGuard {
     /// Only the worker that has the client marks a response.
     static func check(_ head: borrowing Head, _ bytes: Span<UInt8>, for client: ProxyConnection) {
-        let isGuarded = client.request.permission != nil || client.request.target.tenant?.hasAllowList == true || hasPassedRule(client)
+        let isGuarded = client.request.token != nil || client.request.target.tenant?.hasAllowList == true || hasPassedRule(client)
         guard isGuarded else { return }
         guard client.request.origin.needsAdmission, client.request.visit?.policy.decidesCaching != true else { return }
         PrivateResponse.mark(&client.responseEdits, of: head, bytes)

@@ -17,7 +17,7 @@ struct LastVisit {
     /// The request leaves for its agent. Only the worker that has admitted it knows its visitor.
     @inline(__always)
     mutating func begin(_ client: ProxyConnection) {
-        guard client.request.permission != nil || client.request.visit != nil else { return }
+        guard client.request.token != nil || client.request.visit != nil else { return }
         beginNamed(client)
     }
 
@@ -62,7 +62,7 @@ final class VisitReporter {
             endpoint = ObjectIdentifier(target)
             address = request.address
             isUserLogin = request.userLogin != nil
-            if let digests = request.permission?.identity.digests {
+            if let digests = request.token?.permission.identity.digests {
                 tokenKey = digests.key
                 holder = digests.subject
                 tokenID = digests.id
