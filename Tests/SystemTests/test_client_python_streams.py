@@ -5,8 +5,9 @@ import socket
 
 import pytest
 
+from peer.http1 import wait_until
 from support import python_client
-from support.joined import DEADLINE
+from support.joined import DEADLINE, DOMAIN
 
 cluster = python_client.cluster
 listening = python_client.listening
@@ -75,3 +76,17 @@ def test_a_closing_share_ends_its_idle_streams(piko, listening):
         assert read_head(reader) and reader.read(2) == b"hi"
         share.close(grace=0.5)
         assert reader.read() == b""
+
+
+@pytest.mark.parametrize("kept_max", [2, 8])
+def test_idle_streams_keep_no_visitor_out(piko, cluster, listening, endpoint, monkeypatch, kept_max):
+    """The server opens a new stream for each POST, and then keeps it for half a minute."""
+    monkeypatch.setattr("piko._session.STREAMS_MAX", 4)
+    monkeypatch.setattr("piko._session.KEPT_STREAMS_MAX", kept_max, raising=False)
+    name = f"ada-{endpoint}"
+    with piko.share(listening.getsockname()[1], name) as share, cluster.nodes[0].connect(f"{name}.{DOMAIN}") as visitor:
+        for _ in range(12):
+            visitor.send(f"POST / HTTP/1.1\r\nHost: {name}.{DOMAIN}\r\nContent-Length: 0\r\n\r\n")
+            answer(listening, HELLO)
+            assert visitor.read_response().status == 200
+        wait_until(lambda: len(share._listener._sessions[-1]._streams) <= kept_max, DEADLINE)

@@ -193,7 +193,7 @@ def is_plain(response: Head) -> bool:
 class Exchange:
     """One request and its response."""
 
-    def __init__(self, service: HTTPService, stream: Channel, request: Head) -> None:
+    def __init__(self, service: HTTPService, stream: Stream, request: Head) -> None:
         self.request = request
         self._method, self._target, _ = request.line.split(" ")
         self._service = service
@@ -246,7 +246,7 @@ class Exchange:
             log.warning("%s redirects in a loop: %s", self._service.address.host_and_port, hint)
             return await self.refuse(502, "the service redirects in a loop", ("x-piko-hint", hint))
         is_persistent = self.request.line.endswith("1.1") and not self.request.get("Connection")
-        self.keeps_stream = self._is_bare and is_persistent and is_plain(response)
+        self.keeps_stream = self._is_bare and is_persistent and is_plain(response) and self._stream.may_be_kept
         self._service.adapt_response(response, self.request, keeps_stream=self.keeps_stream)
         await self._begin_response(response)
         if self._is_upgraded:

@@ -20,6 +20,8 @@ from ._network import watch_address
 HEADER = struct.Struct("!BBHII")
 SYN, ACK, FIN, RST = 1, 2, 4, 8
 STREAMS_MAX = 1024
+# Idle streams don't count towards that limit, so they have their own. The server opens a new stream for each POST.
+KEPT_STREAMS_MAX = 256
 # Data waits long before this. Only a server that pings and never reads gets there.
 UNSENT_BYTES_MAX = 4 * 1024 * 1024
 # The value of the ping behind our go-away. No stream or request follows its answer.
@@ -84,9 +86,17 @@ class Stream(Channel):
         """Whether the service's bytes wait for room, or its last ones may be on their way."""
         return self._is_writing or self._has_finished
 
+    @property
+    def may_be_kept(self) -> bool:
+        return self._session.stream_count <= KEPT_STREAMS_MAX
+
     async def wait_for_request(self) -> bool:
         """Rests between two requests. Returns False if no other will come."""
-        await self._wait(lambda: self._unread or self._inbox or self._peer_has_finished or not self._session.expects_streams)
+        self._session.idle_count += 1
+        try:
+            await self._wait(lambda: self._unread or self._inbox or self._peer_has_finished or not self._session.expects_streams)
+        finally:
+            self._session.idle_count -= 1
         return bool(self._unread or self._inbox)
 
     def wake(self) -> None:
@@ -163,6 +173,7 @@ class Session:
         self.has_cut_streams = False
         self.has_lost_bytes = False
         self.sent_bytes = 0
+        self.idle_count = 0
         self.budget = budget
         self._carrier = carrier
         self._connection = connection
@@ -203,6 +214,10 @@ class Session:
             self._is_retired = True
             self.send(Frame.GO_AWAY, 0, 0, 0)
             self.send(Frame.PING, SYN, 0, LAST_PING)
+
+    @property
+    def stream_count(self) -> int:
+        return len(self._streams)
 
     @property
     def is_silent(self) -> bool:
@@ -302,7 +317,7 @@ class Session:
     def _accept(self, number: int) -> None:
         if number in self._streams:
             raise Error("it opened a stream twice")
-        if len(self._streams) >= STREAMS_MAX:
+        if self.stream_count - self.idle_count >= STREAMS_MAX:
             log.warning("Refused a visitor, because %d connections are open. The Linux agent can carry more.", STREAMS_MAX)
             self.send(Frame.WINDOW, RST, number, 0)
             return
