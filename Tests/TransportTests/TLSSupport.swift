@@ -99,9 +99,9 @@ final class Certificates: Sendable {
         var authorities: [UInt8]?
         if clients { authorities = try bytes("authority.pem") }
         let context = try TLSContext(server: pairs.first, clientAuthorities: authorities, name: port)
-        let index = CertificateIndex(pairs.map(\.summary))
         context.chooseCertificates { [pairs] host in
-            index.choice(for: host ?? "", at: Int64(Date().timeIntervalSince1970)).map { pairs[$0] }
+            let names = [host ?? "", "*" + (host ?? "").drop { $0 != "." }]
+            return names.map { name in pairs.filter { $0.summary.hostNames.contains(name) } }.first { !$0.isEmpty } ?? []
         }
         return context
     }

@@ -3,6 +3,8 @@
 import PikoCrypto
 import Testing
 
+@testable import PikoWorker
+
 @Suite struct CertificateIndexTests {
     private static let now: Int64 = 100
 
