@@ -18,11 +18,11 @@ final class DataPool {
     private var addresses = AddressChoice.any
     private let logger: Logger
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     private var machine: DataPoolMachine
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     private var demand = DataDemand()
     /// Whether any request is a reason to open a connection.

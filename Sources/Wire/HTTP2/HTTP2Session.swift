@@ -51,7 +51,7 @@ public final class HTTP2Session {
     /// The field section of the last `.fields` event.
     var list: FieldList = FieldList()
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     var streams: [Stream] = []
     var streamLimit: HTTP2StreamLimit

@@ -16,7 +16,7 @@ import PikoWire
 final class ProxyPort: Port {
     let context: HTTPContext
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     var config: ServerConfig.Proxy
     var removedPorts: RemovedPorts

@@ -19,7 +19,7 @@ final class RunningTally: AfterTurn {
     private let region: AgentRegion
     private let slab: Int
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     private var changes: [Change] = []
 
