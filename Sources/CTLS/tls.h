@@ -32,6 +32,7 @@ struct ctls_context {
     bool is_server;
     bool trusts_everyone;
     BIO *unread_authorities; /* NULL: none, or they are in the store */
+    X509_STORE *hashed_folder; /* the system's; NULL unless its bundle is trusted */
     ctls_chooser chooser; /* NULL: every client gets the context's own certificate */
     void *chooser_user;
     unsigned char ticket_keys[CTLS_TICKET_KEYS_MAX][CTLS_TICKET_KEY_BYTES];

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from peer.http1 import request
-from support.certificates import certificates, port_tls, run_openssl  # noqa: F401
+from support.certificates import certificates, make_authority, port_tls, run_openssl  # noqa: F401
 from support.library import url
 
 
@@ -46,11 +46,22 @@ def test_either_place_is_enough(new_node, certificates, system, real_agent, endp
 @pytest.mark.parametrize(("shown", "folder", "bundle", "form", "reason"), [
     ("server", None, None, [], "issued by"), ("server", "stranger", "stranger", [], "issued by"),
     ("server", None, "authority", ["-addreject", "serverAuth"], "rejected"),
+    ("server", "authority", "authority", ["-addreject", "serverAuth"], "rejected"),
     ("other", "authority", "authority", [], "is not for"), ("expired", "authority", "authority", [], "expired")])
 def test_other_servers_are_refused(new_node, certificates, system, real_agent, endpoint, shown, folder, bundle, form, reason):
     node = new_node(workers=1, arguments=port_tls(certificates, "upstream", name=shown))
     agent = real_agent(url(node.upstream, "https"), "http", endpoint, 1, wait=False, environment=system(folder, bundle, form))
     assert reason in agent.wait_log("connect failed")["err"]
+
+
+@pytest.mark.parametrize(("stale", "is_trusted"), [("hashed/authority.pem", True), ("bundle", False)])
+def test_the_bundle_decides_between_two_cas_of_one_name(new_node, certificates, system, real_agent, endpoint, tmp_path, stale, is_trusted):
+    environment = system("authority", "authority")
+    make_authority(tmp_path, "authority")
+    shutil.copy(tmp_path / "authority.pem", tmp_path / stale)
+    node = new_node(workers=1, arguments=port_tls(certificates, "upstream"))
+    agent = real_agent(url(node.upstream, "https"), "http", endpoint, 1, wait=False, environment=environment)
+    assert (agent.wait_log("^connected|connect failed")["msg"] != "connect failed") == is_trusted
 
 
 def test_the_bundle_is_read_at_the_start(new_node, certificates, system, real_agent, endpoint, host, tmp_path):
