@@ -60,12 +60,11 @@ package struct ConfigDecoder<Root> {
             paths.insert(path)
             places[path] = entry.position
             let inner = path + "."
-            // Searching by index copies no setting, which counts with thousands of tenants.
-            if let index = settings.indices.first(where: { settings[$0].path == path }) {
+            if let index = Self.place(in: settings, where: { $0 == path }) {
                 try decodeValue(entry.value, settings[index], into: &root)
             } else if let list = lists.first(where: { $0.path == path }) {
                 try decodeElements(entry.value, list, into: &root)
-            } else if settings.indices.contains(where: { settings[$0].path.hasPrefix(inner) }) {
+            } else if Self.place(in: settings, where: { $0.hasPrefix(inner) }) != nil {
                 paths.formUnion(
                     try decodeMap(entry.value, prefix: inner, settings: settings, lists: lists, into: &root))
             } else if schema.ignored.contains(path) {
@@ -75,6 +74,13 @@ package struct ConfigDecoder<Root> {
             }
         }
         return paths
+    }
+
+    /// The first setting with such a path. A span copies no setting, which counts with thousands of tenants.
+    private static func place(in settings: [Setting<Root>], where isWanted: (String) -> Bool) -> Int? {
+        let all = settings.span
+        for index in all.indices where isWanted(all[index].path) { return index }
+        return nil
     }
 
     private mutating func decodeValue(_ node: YAMLNode, _ setting: Setting<Root>, into root: inout Root) throws(ConfigError) {

@@ -39,10 +39,12 @@ extension TenantConfig {
     /// The tenant's name and every setting that differs from its default.
     public var flattened: [(String, String)] {
         var pairs: [(String, String)] = []
-        let (settings, defaults) = (Self.textSettings, Self.defaults)
+        let (all, defaults) = (Self.textSettings, Self.defaults)
+        let settings = all.span
         for index in settings.indices {
             let texts = settings[index].texts(self)
-            if settings[index].isRequired || texts != defaults[index] { pairs += texts.map { (settings[index].path, $0) } }
+            guard settings[index].isRequired || texts != defaults[index] else { continue }
+            for text in texts { pairs.append((settings[index].path, text)) }
         }
         return pairs
     }
