@@ -44,7 +44,7 @@ struct ExchangeReport: ~Copyable {
         if client.request.target.tcp != nil {
             return telemetry.accessLog.connection(Self.entry(client, summary), requestID: Self.requestID(client))
         }
-        telemetry.accessLog.request(of: client, Self.explained(summary, client), log)
+        telemetry.accessLog.request(of: client, Self.explained(summary, client), hidden: Visit.hiddenNames(client), log)
         log.forgetResponse()
     }
 

@@ -82,10 +82,9 @@ final class ProxyAccessLog {
         return !settings.isDisabled && log.isEnabled(level, .proxyAccess) ? level : nil
     }
 
-    /// A request is over.
-    func request(of client: ProxyConnection, _ summary: ExchangeSummary, _ requestLog: borrowing RequestLog) {
+    /// A request is over. `hidden`: the names of its headers that rules set.
+    func request(of client: ProxyConnection, _ summary: ExchangeSummary, hidden: [String], _ requestLog: borrowing RequestLog) {
         let endpoint = client.request.target.serving
-        let hidden = Visit.hiddenNames(client)
         let request = LoggedRequest(summary, endpoint: endpoint?.name ?? "", hidden: hidden, stream: client.http2?.stream)
         requestLog.write(request, on: client, to: log, settings, client: client.clientAddress.ip) {
             writeParties(endpoint, client.request.identity, client.router.route.way, to: &$0)
