@@ -26,7 +26,7 @@ def test_a_dry_run_for_a_new_user_answers_with_every_required_field(new_site):
     api = admin_of(new_site())
     document = api("GET", "openapi.json")
     for step in "ensure", "define":
-        answers = document["paths"][f"/api/v1/users/{{name}}/{step}/dry-run"]["post"]["responses"]
+        answers = document["paths"][f"/users/{{name}}/{step}/dry-run"]["post"]["responses"]
         schema = answers["200"]["content"]["application/json"]["schema"]["$ref"].rpartition("/")[2]
         required = set(document["components"]["schemas"][schema]["required"])
         assert required - api("POST", f"users/ada/{step}/dry-run", {}).keys() == set()

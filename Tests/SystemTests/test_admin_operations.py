@@ -300,7 +300,11 @@ def test_no_change_ignores_a_condition(nodes, api):
     paths = api("GET", "openapi.json")["paths"]
     changes = [(method.upper(), path[1:].format(name="stale")) for path in paths for method in paths[path] if method != "get"]
     deployer = Api(api.address, new_key(nodes[0].control[1], "deployer", "--deploy"))
-    statuses, lines = audited(nodes[0], lambda: {deployer.send(*change, headers=[("If-Match", '"0"')]).status for change in changes})
+    # A request is read before its condition is judged, and this one has required fields.
+    bodies = {"users/stale/reach": {"reach": ["other"], "expires_in": 60}}
+    stale = [("If-Match", '"0"')]
+    statuses, lines = audited(
+        nodes[0], lambda: {deployer.send(method, path, bodies.get(path), headers=stale).status for method, path in changes})
     assert (statuses, lines) == ({412}, [])
 
 
