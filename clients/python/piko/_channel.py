@@ -10,6 +10,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import errno
+import os
 import re
 import socket
 import ssl
@@ -71,7 +72,9 @@ async def together(*work: Coroutine[Any, Any, None], until: str = asyncio.FIRST_
         await cancel(tasks)
 
 
-async def within(seconds: float, work: Awaitable[T]) -> T:
+async def within(seconds: float | None, work: Awaitable[T]) -> T:
+    if seconds is None:
+        return await work
     try:
         if sys.version_info >= (3, 11):
             # This needs no task.
@@ -308,14 +311,14 @@ def is_local_name(host: str) -> bool:
     return host.lower().rstrip(".").rpartition(".")[2] == "localhost"
 
 
-async def resolve(host: str, port: int) -> list[Address]:
+async def resolve(host: str, port: int, seconds: float | None = None) -> list[Address]:
     if is_local_name(host):
         return [("127.0.0.1", port), ("::1", port)]
     key = (asyncio.get_running_loop(), host, port)
     if key not in _lookups:
         _lookups[key] = asyncio.wrap_future(_look_up(host, port))
         _lookups[key].add_done_callback(lambda _: _lookups.pop(key).exception())
-    return await asyncio.shield(_lookups[key])
+    return await within(seconds, asyncio.shield(_lookups[key]))
 
 
 def _look_up(host: str, port: int) -> concurrent.futures.Future[list[Address]]:
@@ -340,22 +343,34 @@ def family_of(host: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in host else socket.AF_INET
 
 
-async def dial(address: Address) -> Socket:
+async def dial(address: Address, seconds: float | None = None) -> Socket:
     connection = socket.socket(family_of(address[0]))
     try:
         connection.setblocking(False)
-        await _connect(connection, address)
+        if not _connect_at_once(connection, address):
+            await within(seconds, _connect(connection, address))
     except BaseException:
         connection.close()
         raise
     return Socket(connection, address)
 
 
-async def _connect(connection: socket.socket, address: Address) -> None:
-    # Linux completes a connection on loopback at once, which saves two turns of the loop.
+def _connect_at_once(connection: socket.socket, address: Address) -> bool:
+    """Linux completes a connection on loopback within the call, which saves a timer and two turns of the loop."""
+    status = errno.EINPROGRESS
     if sys.platform == "linux":
-        with contextlib.suppress(BlockingIOError):
-            connection.connect(address)
+        status = connection.connect_ex(address)
+        # Only a second call tells the outcome.
+        if status == errno.EINPROGRESS:
+            status = connection.connect_ex(address)
+    if status in (errno.EINPROGRESS, errno.EALREADY):
+        return False
+    if status not in (0, errno.EISCONN):
+        raise OSError(status, os.strerror(status))
+    return True
+
+
+async def _connect(connection: socket.socket, address: Address) -> None:
     try:
         await asyncio.get_running_loop().sock_connect(connection, address)
     except OSError as error:

@@ -8,6 +8,7 @@ import contextlib
 import hmac
 import json
 import re
+import time
 from http import HTTPStatus
 
 from ._base import Error, log, printable
@@ -56,7 +57,7 @@ class TCPService:
         # A race of addresses costs more than a connection, so it is skipped while the first address works.
         if self._first_address_works:
             try:
-                return await within(HEAD_START_SECONDS, self._dial_first())
+                return await self._dial_first()
             except OSError as error:
                 # A service that has accepted and reset the connection must not get it twice.
                 if isinstance(error, ConnectionError) and not isinstance(error, ConnectionRefusedError):
@@ -65,7 +66,9 @@ class TCPService:
         return await within(DIAL_SECONDS, self._race())
 
     async def _dial_first(self) -> Socket:
-        return await dial((await resolve(self.address.host, self.address.port))[0])
+        deadline = time.monotonic() + HEAD_START_SECONDS
+        addresses = await resolve(self.address.host, self.address.port, HEAD_START_SECONDS)
+        return await dial(addresses[0], deadline - time.monotonic())
 
     async def _race(self) -> Socket:
         addresses = await resolve(self.address.host, self.address.port)
