@@ -68,18 +68,18 @@ def restore_redirects(response: Head, service_host: str, public_host: str) -> No
     """Keeps redirects at the public address."""
     url = _url_pattern(service_host)
     before_url = {"location": "", "refresh": r"[0-9.;, \t]*(?:url[= \t]*)?['\"]?"}
-    for index, (key, value) in enumerate(response.fields):
+    fields = list(response.fields)
+    for index, (key, value) in enumerate(fields):
         if key.lower() in before_url and (found := re.match(f"({before_url[key.lower()]}){url}", value, re.IGNORECASE)):
             # Without a scheme, the visitor keeps its own.
-            response.fields[index] = (key, f"{found[1]}//{public_host}{value[found.end():]}")
+            fields[index] = (key, f"{found[1]}//{public_host}{value[found.end():]}")
+    response.set_fields(fields)
 
 
 def restore_cookies(response: Head, service_host: str) -> None:
     """Keeps cookies at the public address. Without a Domain, a cookie belongs to the visitor's host."""
     domain = re.compile(rf";\s*domain=\.?{re.escape(_name(service_host))}\s*(?=;|$)", re.IGNORECASE)
-    for index, (key, value) in enumerate(response.fields):
-        if key.lower() == "set-cookie":
-            response.fields[index] = (key, domain.sub("", value))
+    response.set_fields((key, domain.sub("", value) if key.lower() == "set-cookie" else value) for key, value in response.fields)
 
 
 def covers(service_host: str, public_host: str) -> bool:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 from ._base import Error
 from ._channel import Channel
 
 HEAD_BYTES_MAX = 256 * 1024
-FIELD = re.compile(r"([-!#$%&'*+.^_`|~0-9A-Za-z]+):([^\r\0]*)")
-SPACED_FIELD = re.compile(FIELD.pattern.replace("):(", r")[ \t]+:("))
+NAME = r"[-!#$%&'*+.^_`|~0-9A-Za-z]+"
+# The value lacks the white space around it.
+FIELD = re.compile(rf"^({NAME}):[ \t]*(.*[^ \t\n]|)[ \t]*$", re.MULTILINE)
+SPACED_FIELD = re.compile(rf"({NAME})[ \t]+:(.*)")
 STATUS_LINE = re.compile(r"HTTP/1\.[01] ([0-9]{3})( [^\r]*)?")
 REQUEST_LINE = re.compile(r"[!-~]+ [^\0- ]+ HTTP/1\.[01]")
 # A repeated field must have the same value.
@@ -19,25 +21,28 @@ CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,16})[ \t]*(;[^\r]*)?")
 
 
 class Head:
-    def __init__(self, line: str, fields: list[tuple[str, str]]) -> None:
+    def __init__(self, line: str, fields: Iterable[tuple[str, str]]) -> None:
         self.line = line
-        self.fields = fields
-        # The values by lower-case name, and the fields that they were taken from.
-        self._values: dict[str, str] = {}
-        self._indexed: list[tuple[str, str]] = []
+        self.set_fields(fields)
 
     @classmethod
     async def read(cls, channel: Channel, first_line: re.Pattern[str]) -> Head:
-        head = cls((await channel.read_line()).decode("latin-1"), [])
-        if not first_line.fullmatch(head.line):
+        line = (await channel.read_line()).decode("latin-1")
+        if not first_line.fullmatch(line):
             raise Error("the peer does not speak HTTP/1.1")
-        for line in (await channel.read_paragraph(HEAD_BYTES_MAX)).decode("latin-1").replace("\r\n", "\n").split("\n")[:-1]:
-            field = FIELD.fullmatch(line)
-            if not field and first_line is not STATUS_LINE:
+        text = (await channel.read_paragraph(HEAD_BYTES_MAX)).decode("latin-1").replace("\r\n", "\n")
+        if "\r" in text or "\0" in text:
+            raise Error("a header is malformed")
+        fields = FIELD.findall(text)
+        if len(fields) < text.count("\n"):
+            if first_line is not STATUS_LINE:
                 raise Error("a header is malformed")
-            if field := field or _sloppy_field(line):
-                head.fields.append((field[1], field[2].strip(" \t")))
-        return head
+            fields = FIELD.findall("\n".join(map(_mended, text.split("\n"))))
+        return cls(line, fields)
+
+    @property
+    def fields(self) -> Sequence[tuple[str, str]]:
+        return self._fields
 
     @property
     def status(self) -> int:
@@ -58,48 +63,58 @@ class Head:
 
     def get(self, name: str) -> str:
         """All values of the field, with commas between them."""
-        return self._index().get(name.lower(), "")
+        return self._values.get(name.lower(), "")
 
     def has(self, name: str) -> bool:
-        return name.lower() in self._index()
+        return name.lower() in self._values
 
     def copy(self) -> Head:
-        head = Head(self.line, self.fields.copy())
-        head._values, head._indexed = self._values, self._indexed
+        head = Head(self.line, ())
+        head._fields = self._fields.copy()
+        head._values = self._values.copy()
         return head
 
-    def _index(self) -> dict[str, str]:
-        if self._indexed != self.fields:
-            self._indexed = self.fields.copy()
-            values: dict[str, str] = {}
-            for name, value in self.fields:
-                key = name.lower()
-                values[key] = f"{values[key]}, {value}" if key in values else value
-            self._values = values
-        return self._values
+    def set_fields(self, fields: Iterable[tuple[str, str]]) -> None:
+        self._fields = list(fields)
+        # By lower-case name.
+        self._values: dict[str, str] = {}
+        self._index(self._fields)
+
+    def add(self, name: str, value: str) -> None:
+        self._fields.append((name, value))
+        self._index([(name, value)])
 
     def remove(self, name: str) -> None:
-        if self.has(name):
-            name = name.lower()
-            self.fields = [field for field in self.fields if field[0].lower() != name]
+        key = name.lower()
+        if key in self._values:
+            del self._values[key]
+            self._fields = [field for field in self._fields if field[0].lower() != key]
 
     def replace(self, name: str, value: str) -> None:
         self.remove(name)
-        self.fields.append((name, value))
+        self.add(name, value)
+
+    def _index(self, fields: list[tuple[str, str]]) -> None:
+        values = self._values
+        for name, value in fields:
+            key = name.lower()
+            values[key] = f"{values[key]}, {value}" if key in values else value
 
     def __bytes__(self) -> bytes:
-        lines = [self.line, *map(": ".join, self.fields), "", ""]
+        lines = [self.line, *map(": ".join, self._fields), "", ""]
         return "\r\n".join(lines).encode("latin-1")
 
 
-def _sloppy_field(line: str) -> re.Match[str] | None:
-    """The field of a service's line with white space before its colon, or None to drop the line. It follows SloppyLine.swift."""
+def _mended(line: str) -> str:
+    """A service's line without white space before its colon, or nothing to drop the line. It follows SloppyLine.swift."""
+    if FIELD.match(line):
+        return line
     field = SPACED_FIELD.fullmatch(line)
     letters = re.sub("[^a-z]", "", (field[1] if field else line).lower())
     # A line that starts with white space would continue another one.
-    if re.search(r"contentlength|transferencoding", letters) or re.search(r"^[ \t]|^HTTP/|[\r\0]", line, re.IGNORECASE):
+    if re.search(r"contentlength|transferencoding", letters) or re.search(r"^[ \t]|^HTTP/", line, re.IGNORECASE):
         raise Error("a header is malformed")
-    return field
+    return f"{field[1]}:{field[2]}" if field else ""
 
 
 async def body(channel: Channel, head: Head, *, is_request: bool = False) -> AsyncIterator[bytes]:

@@ -138,7 +138,7 @@ class HTTPService(TCPService):
         if self._credentials:
             # Basic credentials and the application's own tokens pass on.
             head.remove(KEY_FIELD)
-            head.fields = [(name, value) for name, value in head.fields if name.lower() != "authorization" or not self._is_bearer_key(value)]
+            head.set_fields((name, value) for name, value in head.fields if name.lower() != "authorization" or not self._is_bearer_key(value))
         head.replace("Connection", "Upgrade" if request.get("Upgrade") else "close")
         if self._host:
             if self._rewrites_origin:
@@ -152,7 +152,7 @@ class HTTPService(TCPService):
             if keeps_stream:
                 response.remove("Connection")
             else:
-                response.fields.append(("Connection", "close"))
+                response.add("Connection", "close")
             if self._credentials:
                 keep_private(response)
         if not self._host and self._advice.is_due(request, response.status):
@@ -180,8 +180,8 @@ class HTTPService(TCPService):
 
 def keep_private(response: Head) -> None:
     """Keeps a response out of shared caches, also of those that prefer a header of their own to Cache-Control."""
-    response.fields = [(name, value) for name, value in response.fields if not CACHE_OVERRIDE.fullmatch(name)]
-    response.fields.append(("Cache-Control", "private"))
+    response.set_fields((name, value) for name, value in response.fields if not CACHE_OVERRIDE.fullmatch(name))
+    response.add("Cache-Control", "private")
 
 
 def is_plain(response: Head) -> bool:
