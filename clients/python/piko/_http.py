@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
+from typing import Callable
 
 from ._base import Error
 from ._channel import Channel
@@ -18,6 +19,8 @@ REQUEST_LINE = re.compile(r"[!-~]+ [^\0- ]+ HTTP/1\.[01]")
 # A repeated field must have the same value.
 LENGTH = re.compile(r"([0-9]{1,19})(?:[ \t]*,[ \t]*\1)*")
 CHUNK_LINE = re.compile(rb"([0-9a-fA-F]{1,16})[ \t]*(;[^\r]*)?")
+
+Write = Callable[[bytes], Awaitable[None]]
 
 
 class Head:
@@ -117,26 +120,24 @@ def _mended(line: str) -> str:
     return f"{field[1]}:{field[2]}" if field else ""
 
 
-async def body(channel: Channel, head: Head, *, is_request: bool = False) -> AsyncIterator[bytes]:
-    """The bytes of the head's body, with their framing. Reads nothing beyond it."""
+async def copy_body(channel: Channel, head: Head, write: Write, *, is_request: bool = False) -> None:
+    """Writes the bytes of the head's body, with their framing. Reads nothing beyond it."""
     if head.is_chunked:
         while size := _chunk_size(await channel.read_line()):
-            yield b"%x\r\n" % size
-            async for data in _counted(channel, size):
-                yield data
+            await write(b"%x\r\n" % size)
+            await _copy_counted(channel, size, write)
             if await channel.read_line():
                 raise Error("a chunk is longer than it says")
-            yield b"\r\n"
-        yield b"0\r\n"
+            await write(b"\r\n")
+        await write(b"0\r\n")
         while trailer := await channel.read_line():
-            yield trailer + b"\r\n"
-        yield b"\r\n"
-    elif is_request or head.length is not None:
-        async for data in _counted(channel, head.length or 0):
-            yield data
-    else:
+            await write(trailer + b"\r\n")
+        await write(b"\r\n")
+    elif (length := head.length) is not None:
+        await _copy_counted(channel, length, write)
+    elif not is_request:
         while data := await channel.read():
-            yield data
+            await write(data)
 
 
 def _chunk_size(line: bytes) -> int:
@@ -146,8 +147,8 @@ def _chunk_size(line: bytes) -> int:
     return int(match[1], 16)
 
 
-async def _counted(channel: Channel, count: int) -> AsyncIterator[bytes]:
+async def _copy_counted(channel: Channel, count: int, write: Write) -> None:
     while count:
         data = await channel.read_some(count)
         count -= len(data)
-        yield data
+        await write(data)

@@ -19,7 +19,7 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from ._base import PROGRAM, PYTHON, VERSION, Draining, Error, Outage, Refused, json_object, printable
 from ._channel import TLS, Address, Channel, Socket, dial_any, is_local_name, resolve, within
-from ._http import STATUS_LINE, Head, body
+from ._http import STATUS_LINE, Head, copy_body
 from ._profile import Claims, Profile, login_fields
 from ._websocket import WebSocket
 
@@ -355,15 +355,22 @@ async def _final_head(channel: Channel) -> Head:
             return head
 
 
+class _TooLong(Exception):
+    """Ends the reading of an answer."""
+
+
 async def _document(channel: Channel, head: Head) -> dict[str, Any]:
     data = bytearray()
 
+    async def collect(piece: bytes) -> None:
+        data.extend(piece)
+        if len(data) > ANSWER_BYTES_MAX:
+            data.clear()
+            raise _TooLong
+
     async def read() -> None:
-        async for piece in body(channel, head):
-            data.extend(piece)
-            if len(data) > ANSWER_BYTES_MAX:
-                data.clear()
-                return
+        with contextlib.suppress(_TooLong):
+            await copy_body(channel, head, collect)
 
     if head.status < 400:
         await read()

@@ -14,7 +14,7 @@ from http import HTTPStatus
 from ._base import Error, log, printable
 from ._channel import HEAD_START_SECONDS, Channel, Socket, copy, dial, dial_any, relay, resolve, together, within
 from ._host_header import HostAdvice, covers, loop_hint, restore_cookies, restore_redirects, rewrite_origin
-from ._http import REQUEST_LINE, STATUS_LINE, Head, body
+from ._http import REQUEST_LINE, STATUS_LINE, Head, copy_body
 from ._server import URL
 from ._session import Stream
 
@@ -229,10 +229,12 @@ class Exchange:
             connection.close(is_clean=self._is_request_whole and self._is_response_whole)
 
     async def _upload(self, connection: Channel) -> None:
-        async for data in body(self._stream, self.request, is_request=True):
+        async def write(data: bytes) -> None:
             # A service may answer and close without reading the body.
             with contextlib.suppress(OSError):
                 await connection.write(data)
+
+        await copy_body(self._stream, self.request, write, is_request=True)
         if self.request.get("Upgrade"):
             await self._has_status.wait()
         if self._is_upgraded:
@@ -256,8 +258,7 @@ class Exchange:
             await copy(connection, self._stream)
         else:
             if self._method != "HEAD" and response.status not in (204, 304):
-                async for data in body(connection, response):
-                    await self._stream.write(data)
+                await copy_body(connection, response, self._stream.write)
             if not self.keeps_stream:
                 await self._stream.finish()
         self._is_response_whole = True
