@@ -7,7 +7,6 @@ import contextlib
 import io
 import logging
 import os
-import queue
 import signal
 import sys
 import threading
@@ -21,6 +20,7 @@ from ._connect import connect
 from ._forward import PortForward, forward_stdio
 from ._loop import run
 from ._server import Connector, Role, Server, split_tenant
+from ._service import Exchange
 
 GRACE_SECONDS = 60
 LOG_PAUSE_SECONDS = 0.02
@@ -158,39 +158,46 @@ class Console(logging.Handler):
 
     def __init__(self) -> None:
         super().__init__()
-        self._lines: queue.Queue[str] = queue.Queue(LOG_LINES_MAX)
+        # A line stays here until it is written.
+        self._lines: list[str] = []
+        self._has_lines = threading.Event()
         threading.Thread(target=self._write, daemon=True).start()
 
     def emit(self, record: logging.LogRecord) -> None:
-        with contextlib.suppress(queue.Full):
-            self._lines.put_nowait(f"{time.strftime('%H:%M:%S')} {record.getMessage()}{os.linesep}")
+        self.show("%s", record.getMessage())
+
+    def show(self, message: str, *values: object) -> None:
+        if len(self._lines) < LOG_LINES_MAX:
+            self._lines.append(f"{time.strftime('%H:%M:%S')} {message % values}{os.linesep}")
+        if not self._has_lines.is_set():
+            self._has_lines.set()
 
     def flush(self) -> None:
         """`logging` calls this at exit."""
         deadline = time.monotonic() + 1
-        while self._lines.unfinished_tasks and time.monotonic() < deadline:
+        while self._lines and time.monotonic() < deadline:
             time.sleep(0.01)
 
     def _write(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                lines = [self._lines.get()]
-                lines += [self._lines.get() for _ in range(self._lines.qsize())]
+                self._has_lines.wait()
+                self._has_lines.clear()
+                lines = self._lines.copy()
                 text = "".join(lines).encode(os.device_encoding(2) or "utf-8", "replace")
                 while text:
                     text = text[os.write(2, text):]
-                for _ in lines:
-                    self._lines.task_done()
+                del self._lines[:len(lines)]
                 # Waking this thread costs more than a line, so a busy share's lines gather meanwhile.
                 time.sleep(LOG_PAUSE_SECONDS)
 
 
 def _prepare_process() -> None:
-    log.addHandler(Console())
+    console = Console()
+    log.addHandler(console)
     log.setLevel(logging.INFO)
-    # The lines show none of these facts. See "Optimization" in Python's Logging HOWTO.
-    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
-    logging._srcfile = None
+    # A log record would be a tenth of a request's cost.
+    Exchange.log_request = console.show
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")

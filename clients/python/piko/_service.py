@@ -10,6 +10,7 @@ import json
 import re
 import time
 from http import HTTPStatus
+from typing import Callable
 
 from ._base import Error, log, printable
 from ._channel import HEAD_START_SECONDS, Channel, Socket, copy, dial, dial_any, relay, resolve, together, within
@@ -196,6 +197,8 @@ def is_plain(response: Head) -> bool:
 class Exchange:
     """One request and its response."""
 
+    log_request: Callable[..., None] = log.info
+
     def __init__(self, service: HTTPService, stream: Stream, request: Head) -> None:
         self.request = request
         self._method, self._target, _ = request.line.split(" ")
@@ -276,5 +279,5 @@ class Exchange:
         self._is_upgraded = response.status == 101
         self._has_status.set()
         # Queries often hold secrets.
-        log.info("%d %s %s", response.status, self._method[:20], printable(self._target[:200].partition("?")[0].partition(";")[0]))
+        self.log_request("%d %s %s", response.status, self._method[:20], printable(self._target[:200].partition("?")[0].partition(";")[0]))
         await self._stream.write(bytes(response))
