@@ -111,10 +111,11 @@ class Channel(abc.ABC):
         return data[:most]
 
     async def read_some(self, most: int = PIECE_BYTES) -> bytes:
-        data = await self.read(most)
+        data = self._unread or await self._receive()
         if not data:
             raise Error("the connection was closed")
-        return data
+        self._unread = data[most:]
+        return data[:most]
 
     async def read_exactly(self, count: int) -> bytes:
         data, self._unread = self._unread[:count], self._unread[count:]
@@ -146,9 +147,16 @@ class Channel(abc.ABC):
         return bytes(data[1:end.start() + 1])
 
 
+def _try_option(connection: socket.socket, level: int, option: int, value: int | bytes) -> None:
+    # contextlib.suppress costs more than the system call.
+    try:
+        connection.setsockopt(level, option, value)
+    except OSError:
+        pass
+
+
 def set_reset_on_close(connection: socket.socket, resets: bool) -> None:
-    with contextlib.suppress(OSError):
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER.pack(resets, 0))
+    _try_option(connection, socket.SOL_SOCKET, socket.SO_LINGER, LINGER.pack(resets, 0))
 
 
 def resets_on_close(connection: socket.socket) -> bool:
@@ -165,8 +173,7 @@ class Socket(Channel):
         # The latest wait for bytes. It is set while the loop watches the socket.
         self._piece: asyncio.Future[bytes] | None = None
         connection.setblocking(False)
-        with contextlib.suppress(OSError):
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        _try_option(connection, socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         # This also covers a process that is killed.
         self.reset_on_close(True)
 

@@ -26,6 +26,8 @@ Write = Callable[[bytes], Awaitable[None]]
 class Head:
     def __init__(self, line: str, fields: Iterable[tuple[str, str]]) -> None:
         self.line = line
+        # A request has 0.
+        self.status = int(found[1]) if (found := STATUS_LINE.match(line)) else 0
         self.set_fields(fields)
 
     @classmethod
@@ -46,10 +48,6 @@ class Head:
     @property
     def fields(self) -> Sequence[tuple[str, str]]:
         return self._fields
-
-    @property
-    def status(self) -> int:
-        return int(self.line.split(" ")[1])
 
     @property
     def is_chunked(self) -> bool:
