@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import enum
+import functools
 import os
 import struct
 import time
@@ -27,6 +28,11 @@ class Opcode(enum.IntEnum):
     PONG = 10
 
 
+@functools.cache
+def _xor_table(mask: int) -> bytes:
+    return bytes(byte ^ mask for byte in range(256))
+
+
 def frame(opcode: Opcode, data: bytes) -> bytes:
     size = len(data)
     if size < 126:
@@ -36,9 +42,10 @@ def frame(opcode: Opcode, data: bytes) -> bytes:
     else:
         length = struct.pack("!BQ", MASKED | 127, size)
     key = os.urandom(4)
-    mask = (key * (size // 4 + 1))[:size]
-    masked = int.from_bytes(data, "little") ^ int.from_bytes(mask, "little")
-    return bytes([FINAL | opcode]) + length + key + masked.to_bytes(size, "little")
+    masked = bytearray(data)
+    for start, byte in enumerate(key):
+        masked[start::4] = masked[start::4].translate(_xor_table(byte))
+    return bytes([FINAL | opcode]) + length + key + masked
 
 
 class WebSocket(Channel):
