@@ -169,7 +169,8 @@ class Socket(Channel):
         self.peer = peer
         self._socket = connection
         self._was_reset = False
-        self._reads_left = READS_IN_A_ROW
+        # Other tasks run before the first read too. If the answer comes meanwhile, the loop need not watch the socket.
+        self._reads_left = 0
         # The latest wait for bytes. It is set while the loop watches the socket.
         self._piece: asyncio.Future[bytes] | None = None
         connection.setblocking(False)
