@@ -85,6 +85,21 @@ def test_slow_dns_stalls_no_other_share(piko, listening, monkeypatch):
         assert len(lookups) == 1
 
 
+def test_an_address_needs_no_lookup(piko, listening, monkeypatch):
+    real = socket.getaddrinfo
+    port = listening.getsockname()[1]
+    asked_ports = []
+
+    def look_up(host, port, *arguments, **options):
+        asked_ports.append(port)
+        return real(host, port, *arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    with piko.share(f"127.0.0.1:{port}", "ada-plain", protocol="tcp"), piko.connect("ada-plain"):
+        listening.accept()[0].close()
+    assert port not in asked_ports
+
+
 class Roaming:
     """A laptop with one stream through its share, and one through its `connect` and then its share."""
 

@@ -322,6 +322,10 @@ def is_local_name(host: str) -> bool:
 async def resolve(host: str, port: int, seconds: float | None = None) -> list[Address]:
     if is_local_name(host):
         return [("127.0.0.1", port), ("::1", port)]
+    # An address needs no lookup, and so no thread.
+    with contextlib.suppress(OSError, ValueError):
+        family = family_of(host)
+        return [(socket.inet_ntop(family, socket.inet_pton(family, host)), port)]
     key = (asyncio.get_running_loop(), host, port)
     if key not in _lookups:
         _lookups[key] = asyncio.wrap_future(_look_up(host, port))
