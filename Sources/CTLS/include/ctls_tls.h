@@ -83,8 +83,8 @@ bool ctls_context_trust(ctls_context *context, const uint8_t *authorities, size_
 bool ctls_context_trust_later(ctls_context *context, const uint8_t *authorities, size_t length, struct ctls_fault *fault);
 /* Where systems keep the certificates of public authorities in one file, the likeliest first; NULL behind the last. */
 const char *ctls_system_bundle(size_t index);
-/* Trusts what the system does (clients only). A handshake looks the issuer up in the system's hashed folder, and parses the bundle
- * only if that fails. */
+/* Trusts what the system does (clients only). A handshake looks the root up in the system's hashed folder. It parses the bundle
+ * if that fails, if the bundle lacks exactly that root, or if the bundle has `TRUSTED CERTIFICATE` blocks. */
 bool ctls_context_trust_system(ctls_context *context, struct ctls_fault *fault);
 /* Clients only: takes any certificate of any name. */
 void ctls_context_trust_everyone(ctls_context *context);
