@@ -143,6 +143,9 @@ def record_domain(site):
         updates.record_update(site)
     if site.since(13):
         record_rules_and_routes(site)
+        record_api_rule(site, ada)
+        record_revoked_token(site)
+        staff.record_timed_reach(site)
     record_certificates(site)
     if site.since(6):
         site.facts["events"] = site.api("GET", "events?limit=1000")["items"]
@@ -182,6 +185,8 @@ def shared_settings(site):
     if site.since(13):
         # `apply` refuses entries that overlap.
         del rules[1]
+        missing_keys = f"http://{LOOPBACK}:{site.ports.provider}/none"
+        proxy["issuers"] = [{"id": "company", "issuer": "https://id.test/", "jwks": {"endpoint": missing_keys}}]
     return {"endpoints": rules, "proxy": proxy}
 
 
@@ -271,6 +276,10 @@ def record_admin_keys(site):
     site.manage("server", "admin-key", "--revoke", "former")
     if site.since(12):
         site.row("admin-keys", name="billing", created_by=OPERATOR)
+    if site.since(13):
+        site.append("admin_keys", {"key": site.manage("server", "admin-key", "pipeline", "--deploy"), "status": 200})
+        site.row("admin-keys", name="pipeline", deploy=True)
+        site.row("admin-keys", name="billing", deploy=False)
 
 
 def record_claims(site, ada):
@@ -321,16 +330,38 @@ def record_rules_and_routes(site):
     routes = [
         {"host": "standby.lab.localhost", "endpoint_id": "open-gone", "fallback": ["open"], "unavailable": "Back soon"},
         {"host": "page.lab.localhost", "endpoint_id": "open", "respond": "Closed today"},
+        {"host": "www.lab.localhost", "endpoint_id": "open", "redirect": "https://open.lab.localhost", "status": 301},
+        {"host": "canary.lab.localhost", "endpoint_id": "open", "split": {"open-next": 100}, "rewrite": "/v2"},
+        {"host": "beta.lab.localhost", "endpoint_id": "open", "by_header": {"name": "X-Beta", "values": {"1": "open-next"}}},
     ]
     site.put_tenant("lab", {"domains": ["lab.localhost"], "public": True, "rules": rules, "routes": routes})
     site.note("tenants", "lab", "active")
     token = site.manage("tenants", "token", "lab", "--output", "table")
-    for endpoint in "web", "open":
+    for endpoint in "web", "open", "open-next":
         site.agent(f"the agent of lab/{endpoint}", token, endpoint, tenant="lab")
     site.office_only("a stored list of rules", "web.lab.localhost", "lab/web")
     site.visit("a stranger at a rule's exception", "open.lab.localhost", "lab/open")
     site.visit("a route's fallback", "standby.lab.localhost", "lab/open")
     site.visit("a route's own page", "page.lab.localhost", "Closed today")
+    site.visit("a route's redirect", "www.lab.localhost", 301)
+    site.visit("a route's split", "canary.lab.localhost", "lab/open-next")
+    site.visit("a route without its header", "beta.lab.localhost", "lab/open")
+    site.visit("a route with its header", "beta.lab.localhost", "lab/open-next", headers={"X-Beta": "1"})
+
+
+def record_api_rule(site, ada):
+    token = ["--jwt-issuer", "company", "--jwt-audience", "shop", "--jwt-subject", "c-*", "--subject-header", "X-Customer"]
+    site.manage("rules", "add", "ada-api", *token, "--max-visitor-rate", "600/m", "--cors-origin", "https://app.test")
+    listed = {"jwt_issuer": "company", "jwt_audience": "shop", "jwt_subjects": ["c-*"], "subject_header": "X-Customer"}
+    site.row("rules", match="ada-api", **listed, max_visitor_rate="600/m", cors_origins=["https://app.test"])
+    site.agent("the agent of an API", ada.agent, "ada-api")
+    site.visit("a stranger at an API whose issuer is down", "ada-api.localhost", 503)
+
+
+def record_revoked_token(site):
+    token = site.manage("tenants", "token", "lab", "--sub", "leaked", "--output", "table")
+    site.manage("token", "revoke", "--sub", "leaked")
+    site.agent("a token that is revoked for all tenants", token, "web", 401, tenant="lab")
 
 
 def record_certificates(site):

@@ -21,6 +21,15 @@ def record_reach_into_tenants(site):
     site.visit("a user at the successor of a tenant that she reached", "web.yard.localhost", 401, client)
 
 
+def record_timed_reach(site):
+    _, client = site.invite("tim")
+    site.note("users", "tim", "active")
+    site.manage("users", "change", "tim", "--reach", "acme/web", "--for", "24h")
+    site.row("users", name="tim", reach=[])
+    site.office_only("a tenant that a user reaches for a time", "web.acme.localhost", "acme/web", client)
+    expect(site, site.visit("a user beyond her reach", "db.acme.localhost", 401, client))
+
+
 def record_token_or_user(site, ada, provider):
     host = f"{BOTH}.localhost"
     site.manage("rules", "add", BOTH, "--token-or-user")
