@@ -51,6 +51,7 @@ class Cluster(Steps):
         for node in self.site.nodes:
             wait_until(lambda: places <= {probe.place for probe in self.visitors.visit_all(node)}, DEADLINE, every=0.5)
         self.check()
+        self.first_visits = wait_until(lambda: self.history_of_access(self.site.nodes[0]), DEADLINE, "a visit", every=0.5)
 
     def upgrade(self, node, build=BIN):
         self.visitors.hang_up()
@@ -58,6 +59,17 @@ class Cluster(Steps):
         succeeds("server", "upgrade", "--binary", build / "piko", *node.control)
         assert build_of(node.server) == build.resolve()
         self.check()
+        self.assert_history_is_whole()
+
+    def history_of_access(self, node):
+        """The first line of each visit."""
+        listed = self.site.ask(node, "GET", "visits?limit=1000")
+        lines = listed["items"] if listed else []
+        return {(line["id"], line["visitor"], line["subject"]) for line in lines if line["event"] == "connected"}
+
+    def assert_history_is_whole(self):
+        for node in self.site.nodes:
+            wait_until(lambda node=node: self.first_visits <= self.history_of_access(node), DEADLINE, "the first visits", every=0.5)
 
     def own_visits(self):
         return {probe: (answer.owner, answer.secret) for probe, answer in self.answers.items() if not probe.is_steered}
@@ -118,6 +130,7 @@ def test_it_upgrades_goes_back_and_upgrades_again_under_load(cluster, program, s
     before = cluster.own_visits()
     cluster.restart()
     cluster.check()
+    cluster.assert_history_is_whole()
     assert cluster.own_visits() == before
 
 
