@@ -45,6 +45,7 @@ import Testing
         ("split: {acme/b: 1}", "different tenants"), ("fallback: b", "expected a list"), ("fallback: [b, b]", "twice"),
         ("fallback: [a]", "comes first anyway"), ("fallback: [b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, q, r]", "more than 16"),
         ("by_header: {name: X-Beta}", "needs both"), ("by_header: {name: 'X Beta', values: {1: b}}", "is not a header's name"),
+        ("by_header: {name: X-Beta, values: {\"1\\x7F\": b}}", "has no header's value"),
         ("by_header: {name: X-Beta, values: {'1 ': b}}", "has no header's value"), ("status: 301", "needs redirect or respond"),
         ("redirect: /b, respond: b", "exclude each other"), ("redirect: 'https://b.test', status: 200", "301, 302"),
         ("respond: b, status: 302", "400 to 599"), ("respond: b, status: 600", "is not between"), ("respond: ''", "is empty"),

@@ -189,6 +189,33 @@ def test_a_tenant_gets_only_what_is_meant_for_it(shop):
         shop.api("PATCH", "tenants/acme", wrong, status=400)
 
 
+def test_a_rule_that_names_no_tenant_overrules_no_copy_of_a_tenants_forward_auth(shop):
+    host = f"api.acme.{DOMAIN}"
+    shop.cluster.context.check_hostname = False
+    own = [{"match": "api", "forward_auth": {"endpoint_id": "check", "path": "/vouch", "copy_headers": ["X-Plan"]}}]
+    shop.api("PUT", "tenants/acme", {"domains": [f"acme.{DOMAIN}"], "public": True, "rules": own})
+    for name in "api", "check":
+        shop.serve(name, shop.api("POST", "tenants/acme/tokens", {})["token"], "--connect.tenant-id", "acme")
+    for match, value in ("api", "copied"), ("acme/api", "operator"):
+        shop.apply({"match": match, "request_headers": {"set": {"X-Plan": "operator"}}})
+        shop.wait(200, None, "/", ("X-Plan", "forged"), name=host)
+        assert shop.recorder.requests[-1].all("x-plan") == [value]
+
+
+def test_a_new_origin_is_reported_and_explained(shop):
+    shop.apply({"match": "ada-api", "jwt": JWT})
+    assert "ada-api" in shop.apply({"match": "ada-api", "jwt": JWT, "cors_origins": [PAGE[1]]}).partition("Now admit more visitors")[2]
+    assert PAGE[1] in str(shop.api("GET", f"explain?url=https://ada-api.{DOMAIN}:{shop.cluster.port}/")["notes"])
+
+
+def test_explain_calls_a_path_public_only_if_every_guard_excepts_it(shop):
+    office = {"access": {"allow": ["192.0.2.1"]}}
+    shop.apply({"match": "ada-api", "jwt": JWT, "except_paths": ["/hook", "/ping"]}, {"match": "ada-*", **office, "except_paths": ["/ping"]})
+    shop.wait(403, None, "/hook")
+    assert shop.ask(None, "/ping").status == 200
+    assert shop.api("GET", f"explain?url=https://ada-api.{DOMAIN}:{shop.cluster.port}/")["public_paths"] == ["/ping"]
+
+
 def test_one_rule_decides_a_header_that_forward_auth_copies(shop):
     shop.serve("check", token((shop.home.state / "agents.key").read_text().strip()))
     shop.wait(200, name="check")
@@ -253,6 +280,9 @@ def test_commands_and_files_refuse_what_would_weaken_a_rule(joined):  # noqa: F8
     assert "has the exception" in refused("users", "invite", "ada")
 
     entry = {"match": "a", "timeout": "1m"}
+    new_keys = {"except": ["b"], "except_paths": ["/b"], "max_visitor_rate": "1/m", "cors_origins": ["*"], "subject_header": "X-Who"}
+    for key, value in new_keys.items():
+        assert f"has {key}, which" in node.apply({"endpoints": [{"match": "*", "token": "required", key: value}]}).stderr
     assert "each replaces the other" in node.apply({"rules": [entry], "endpoints": [entry]}).stderr
     assert "require_endpoints" in node.apply({"proxy.auth.issuer": "https://id.test/"}).stderr
     assert "apply.yaml:1:" in node.apply({"rules": [{"match": "a", "jwt": JWT}]}).stderr

@@ -90,6 +90,16 @@ def test_an_invite_needs_a_folder_that_lasts(tmp_path, monkeypatch):
         node.stop()
 
 
+def test_old_invites_that_exceed_the_records_stay_and_are_a_problem(team):
+    node = team.add()
+    node.stop()
+    node.write_old_invite("ada")
+    (node.state / "invites/joe").write_text("".join(f"joe-{number:x}\n" for number in range(100_001)))
+    node.start()
+    wait_until(lambda: "cannot import the invites" in str(node.status("problems")), DEADLINE, every=0.2)
+    assert sorted(file.name for file in (node.state / "invites").iterdir()) == ["ada", "joe"]
+
+
 def test_old_invites_are_imported_once(team):
     node = team.add()
     node.invite("eve")

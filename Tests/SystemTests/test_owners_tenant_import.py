@@ -120,6 +120,21 @@ def test_tenants_in_files_are_suspended_until_a_confirmed_import(joined, folder,
     succeeds("server", "backup", tmp_path / "backup", *node.control)
 
 
+def test_an_import_names_each_tenant_whose_key_file_stops_counting(joined, folder, tmp_path):
+    def in_file(name):
+        (tmp_path / name).write_text(key(name))
+        return {"hmac_secret_key_file": str(tmp_path / name)}
+
+    tenants = {
+        "acme": tenant("acme"),
+        "beta": {"auth": in_file("beta"), "public": True},
+        "gamma": {"auth": {"hmac_secret_key": key("gamma")}, "proxy_auth": in_file("clients")},
+    }
+    _, node = start_with_files(joined, write(folder, **tenants))
+    (warning,) = [line for line in run(node, "tenants", "import", "--dry-run").stderr.splitlines() if "key file" in line]
+    assert [name for name in tenants if name in warning] == ["beta", "gamma"]
+
+
 @pytest.mark.parametrize("auth", [{"hmac_secret_key": "${PIKO_TEST_UNSET}"}, {"hmac_secret_key_file": "/nowhere/key"}])
 def test_an_import_makes_no_key_for_one_that_is_missing(joined, folder, auth):
     _, node = start_with_files(joined, write(folder, acme=tenant("acme"), beta={"auth": auth, "public": True}), "--config.expand-env")

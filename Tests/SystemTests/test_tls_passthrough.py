@@ -4,7 +4,7 @@
 import json
 
 from peer.hello import client_hello
-from peer.http1 import Connection
+from peer.http1 import Connection, wait_until
 from support.domain import succeeds
 from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
 from support.services import demo  # noqa: F401
@@ -60,6 +60,10 @@ def test_the_first_tenants(joined, program, demo):
         works(node.run("upgrade"))
         assert passed_through(node) == ["ada"]
         assert echoes(visitor)
-        works(node.apply({"proxy": {"tls": {"passthrough": False}}}))
-        assert visitor.ends(DEADLINE)
+        succeeds("tenants", "put", "beta", "--public", *node.control)
+        wait_until(lambda: passed_through(node) == ["ada", "db.beta"], DEADLINE, every=0.2)
+        with Connection(node.address, DEADLINE) as stranger:
+            assert reaches_the_service(stranger, "db.beta")
+            works(node.apply({"proxy": {"tls": {"passthrough": False}}}))
+            assert visitor.ends(DEADLINE) and stranger.ends(DEADLINE)
         assert passed_through(node) == []
