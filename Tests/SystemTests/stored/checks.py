@@ -161,8 +161,13 @@ class Copy(Site):
         for tenant, expected in self.facts.get("usage", {}).items():
             self.eventually(lambda tenant=tenant: totals(tenant), expected)
 
+    def is_audited(self, event):
+        """The order of an update is audited. Its result belongs to the device's history, like an outage."""
+        is_result = event["cause"] == "device.update" and event["subject"] in self.facts.get("devices", [])
+        return event["event"] == "changed" and not is_result
+
     def check_events(self, only_audit=False):
-        if recorded := [event for event in self.facts.get("events", []) if event["event"] == "changed" or not only_audit]:
+        if recorded := [event for event in self.facts.get("events", []) if not only_audit or self.is_audited(event)]:
             listed = self.listed("events")
             missing = [event for event in recorded if event not in listed]
             assert not missing, (missing, listed)
