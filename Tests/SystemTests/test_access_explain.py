@@ -15,7 +15,7 @@ from owners.agents import Listener, enrol
 from owners.changes import PATIENCE, claims_of
 from owners.doors import LOGIN, Door, Stranger
 from owners.model import DOMAIN, OFFICE, STREET, Credential, Effect, Kind, Probe
-from peer.http1 import wait_until
+from peer.http1 import request, wait_until
 from programs import SLOW
 from support.api import Api, new_key
 from support.domain import piko, succeeds
@@ -234,3 +234,10 @@ def test_the_operators_domain_as_a_public_url_is_no_way_to_the_tenant():
     tenant = "add", {"kind": Kind.TENANT, "name": "acme", "is_public": True}
     url = "give_hosts", {"who": 0, "host": "any.piko.localhost", "key": "url", "method": "PATCH"}
     histories.play(ways.OneNode, [tenant, url, ("infer_tenants", {"infers": True})])
+
+
+def test_a_token_that_no_key_can_check_closes_the_endpoint(new_node, tunnel):
+    node = new_node(config='rules: [{match: "closed", token: required}]')
+    tunnel(node, name="closed")
+    assert request(node.proxy, host="closed.example.com").status == 401
+    assert "has no key to check it" in succeeds("explain", "closed", "--json", "--server.control-socket", node.control_socket)

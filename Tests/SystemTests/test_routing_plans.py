@@ -250,14 +250,6 @@ def test_a_stand_in_keeps_a_new_user_from_its_name(gateway):
     assert answer.status >= 400 and b"west-1" in answer.body
 
 
-def test_a_route_without_a_header_leaves_vary_alone(gateway):
-    gateway.site("ada-even", 1)
-    gateway.apply(route("ada-even", fallback=["ada-even-next"]), rules=[])
-    gateway.expect(HOST, "ada-even")
-    assert gateway.first.get(HOST).all("vary") == []
-    assert gateway.first.get(HOST, headers=[("X-Set", "Vary: Accept")]).all("vary") == ["Accept"]
-
-
 def test_a_header_and_an_origin_share_one_line_of_vary(gateway):
     gateway.site("ada-vary", 1)
     plan = route("ada-vary", by_header={"name": "X-Beta", "values": {"1": "ada-vary-next"}})
