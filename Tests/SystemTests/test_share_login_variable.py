@@ -158,6 +158,12 @@ def test_only_invites_and_resets_print_the_line(server, job):
     assert piko("users", "show", "eve", *server.control).returncode == 1
 
 
+def test_the_api_gives_the_same_line(server):
+    invite = json.loads(succeeds("users", "invite", "kim", "--json", *server.control))
+    fields = dict(field.split("=") for field in invite["env"].removeprefix("PIKO_LOGIN=").split(","))
+    assert fields == server.fields | {"token": invite["token"]}
+
+
 @pytest.mark.parametrize("name", ["ci-v1.2", "ci-" + "x" * 61])
 def test_a_name_without_an_address_gets_a_warning(job, name):
     job.share("http", name, free_port()).wait_log(NO_ADDRESS)
