@@ -108,8 +108,8 @@ def test_an_api_behind_a_second_node(shop):
     public = shop.ask(None, "/hook", ("X-Customer", "boss"))
     assert public.status == 200 and not public.has("cache-control") and not shop.recorder.requests[-1].has("x-customer")
 
-    wait_until(lambda: shop.ask("c-greedy").status == 429, DEADLINE)
-    [seconds] = shop.ask("c-greedy").all("retry-after")
+    # The next request may be admitted again, because the allowance grows back.
+    [seconds] = wait_until(lambda: (one := shop.ask("c-greedy")).status == 429 and one.all("retry-after"), DEADLINE)
     assert 1 <= int(seconds) <= 3 and shop.ask("c-modest").status == 200
     assert "c-greedy" in shop.far.server.log and "c-greedy" not in piko("events", "--visits", *shop.far.control).stdout
 
