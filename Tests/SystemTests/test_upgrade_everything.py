@@ -2,12 +2,15 @@
 
 import pytest
 
+from everything.features.fleet import Devices
 from everything.run import Run
+from everything.site import DAY, key
 from peer.http1 import wait_until
 from programs import BIN, SLOW
 from support.domain import Laptop, Site, succeeds
 from support.load import Load
 from support.releases import PREVIOUS, build_of, built
+from support.tokens import token
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
 
@@ -31,13 +34,20 @@ def switch_cluster(run, build):
     run.inspect()
 
 
-def test_a_cluster_with_all_features(tmp_path):
+def test_a_cluster_with_all_features(tmp_path, monkeypatch):
     earlier = built(PREVIOUS)
+
+    def roll_back_fleet_commands(site):
+        """This build's orders need a server of this release, and the previous release has no deploy keys."""
+        monkeypatch.setattr("support.fleets.BIN", earlier)
+        (devices,) = (feature for feature in site.features if isinstance(feature, Devices))
+        devices.fleet.made_key = token(key("operators"), seconds=DAY, sub="operator", piko={"manage_fleet": True})
 
     def scenario(run):
         run.interrupt_with([run.operations.reload])
         switch_cluster(run, BIN)
         run.restart_all()
+        roll_back_fleet_commands(run.site)
         switch_cluster(run, earlier)
         run.restart_all()
         # The same without a handover: each build starts from the files that the other one left.
